@@ -36,7 +36,8 @@ pub(crate) struct Liveness {
     /// True if the server's state is not [`Standing::Responsive`]. It duplicates part of `state`, so that calls can read it without taking
     /// the lock.
     is_suspected: AtomicBool,
-    /// Wakes the monitor when a new call needs the server's responsiveness to be checked earlier than scheduled.
+    /// Wakes the task that pings a quiet server (`watch`), when a new call needs the server's responsiveness to be checked earlier than
+    /// scheduled.
     begun: Notify,
     changed: Notify,
     lifetime: Arc<()>,
@@ -70,11 +71,14 @@ struct State {
     /// True if the server has responded on a newer connection, which gets the new calls.
     is_replaced: bool,
     in_flight: usize,
-    /// True if the next scheduled liveness check is too late for a new call, so that a new call must wake the monitor.
+    /// True if the connection's next liveness check is not scheduled soon enough to notice promptly that a new call gets no response. A new
+    /// call must then wake the task that pings the server.
     is_late: bool,
-    /// Number of times that a new call has woken the monitor for an earlier check. Each time begins a new round.
+    /// A generation number, which is incremented each time that a new call brings the connection's next liveness check forward. It tells
+    /// the calls that began since then from older calls.
     round: u64,
-    /// Number of calls that began in the current `round` and have had no response.
+    /// Number of calls that have had no response, among those that began since a new call last brought the liveness check forward (which
+    /// increments `round`).
     unanswered: usize,
     /// When a caller last dropped a call that had no response. The server is still pinged after that, or else calls with short deadlines
     /// would never reveal an unresponsive server.
@@ -87,7 +91,8 @@ struct State {
 #[derive(Debug)]
 pub(crate) struct InFlight<L: Deref<Target = Liveness> = Arc<Liveness>> {
     liveness: L,
-    /// The monitor's round in which the call began, or `None` once the call's response has been counted.
+    /// The value of the generation counter `State::round` when the call began, so that its response is not counted in a later generation.
+    /// It is `None` once the response has been counted.
     round: Option<u64>,
     /// True if the call has received its response, so that dropping this guard is not a cancellation.
     is_finished: bool,
@@ -98,7 +103,8 @@ impl Liveness {
         InFlight::begin(Arc::clone(self))
     }
 
-    /// Counts a stream as in flight on the connection, without expecting a response from the server for it.
+    /// Counts a stream as in flight on the connection, and at once marks it as answered. Use it for an upload, which needs the keepalive to
+    /// run but does not itself wait for a response.
     #[cfg(feature = "grpc")]
     pub(crate) fn begin_answered(self: &Arc<Self>) -> InFlight {
         let mut in_flight = self.begin();
@@ -113,7 +119,8 @@ impl Liveness {
         self.state.lock().drained = Some(now());
     }
 
-    /// Returns a weak reference that can be upgraded until the connection has closed, and the pool and all calls have dropped it.
+    /// Returns a weak reference that shows whether the connection still exists. It is dead once the connection has closed and neither the
+    /// pool nor any call holds it.
     pub(crate) fn lifetime(&self) -> Weak<()> {
         Arc::downgrade(&self.lifetime)
     }
@@ -141,7 +148,8 @@ impl Liveness {
         state.is_replaced && matches!(state.standing, Standing::Silent(_))
     }
 
-    /// Returns a future that resolves when the server's [`Standing`] next changes, or when the connection is replaced.
+    /// Returns a future that resolves when the server's [`Standing`] (responsive, suspected or dead) next changes, or when a newer
+    /// connection replaces this one.
     pub(crate) fn changed(&self) -> Notified<'_> {
         self.changed.notified()
     }
@@ -157,8 +165,8 @@ impl Liveness {
         }
     }
 
-    /// Runs the monitor: pings the server when it sends nothing although calls are waiting, and publishes its [`Standing`]. Returns when
-    /// the keepalive times out.
+    /// Pings the server when it sends nothing although calls are waiting, and publishes whether it is responsive, suspected or dead (its
+    /// [`Standing`]). Returns when the keepalive times out.
     ///
     /// The connection's task must poll this future after each poll of the connection, because new input does not wake it. `handshake` is
     /// the first estimate of the round-trip time. The future that `ping` returns must resolve to true when the server replies.
@@ -267,7 +275,8 @@ impl<L: Deref<Target = Liveness>> Drop for InFlight<L> {
 }
 
 impl State {
-    /// Counts a call's response. Only calls that began in the current round are included in `unanswered`.
+    /// Subtracts an answered call from the count of unanswered calls. `round` is the generation in which the call began. The count is reset
+    /// for each generation, so an older call is not part of it.
     fn count_response(&mut self, round: Option<u64>) {
         if round == Some(self.round) {
             self.unanswered -= 1;

@@ -66,7 +66,8 @@ impl HttpChannel {
         let http1_connector = Connector::http1(&router.0, move |server| {
             let transport = Arc::clone(&transport);
             Box::pin(async move {
-                // A connection returns to its pool when it is dropped.
+                // Make sure that the pool has a connection to the server: dial only if there is no idle one. Either connection is dropped
+                // at once, which returns it to the pool.
                 if transport.idle(&server).is_none() {
                     transport.dial(&server).await?;
                 }
@@ -117,7 +118,8 @@ impl HttpChannel {
         limit: Duration,
         dial: impl Fn(Arc<Peer>) -> F + Sync,
     ) -> Result<T, SendError> {
-        // `waits` keeps the dial's duration out of its server's latency, and dials are retried without a limit on the number of attempts.
+        // `waits: true` treats the dial like a blocking query. So its duration is not recorded as the server's latency, and it is retried
+        // without a limit on the number of attempts.
         let call = Outgoing { repeatable: true, waits: true, ..Outgoing::default() };
         let request =
             RpcRequest { purpose: Purpose::ProxiedConnection, send_within: Some(limit), ..self.request(call) };
@@ -167,7 +169,8 @@ impl HttpCall<'_> {
         attempt.sending(None)?;
         let mut timer = ResponseTimer::start(request.response_timeout, attempt.route());
         let body = request.body.attempt().timed_by(timer.as_deref());
-        // Unlike HTTP/2, HTTP/1 has no way to refuse a request that has begun, so a long upload need not be buffered for a retry.
+        // An HTTP/2 server can refuse a stream unprocessed, which allows a retry. HTTP/1 has no such signal, so a long upload need not be
+        // buffered for a retry. `server_reads` lowers the limit of that buffer.
         body.server_reads();
         let sending = connection.send(Request::from_parts(head, Body::new(body)));
         let mut response =

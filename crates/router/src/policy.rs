@@ -30,7 +30,8 @@ use crate::backoff::Backoff;
 /// Key in a service's reply to `Status.Ping`. Its value lists the net/rpc services that the server reports as not serving.
 pub const NOT_SERVING_KEY: &str = "NotServing";
 
-/// The rules of a [`Router`](crate::Router) that depend on what it calls.
+/// The retry and maintenance rules of a [`Router`](crate::Router). They differ between a client of your own service and a client of
+/// Consul's servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Policy {
     caller: Caller,
@@ -62,8 +63,8 @@ impl Caller {
         matches!(self, Self::Program | Self::NamedProgram)
     }
 
-    /// Returns true for the callers that interpret the error texts of Consul's servers: all except a client of a user's service and a gRPC
-    /// channel to one server.
+    /// Returns true if this kind of client interprets the error texts of Consul's servers, such as `No cluster leader`. All variants do,
+    /// except `Service` and `Channel`.
     fn is_consuls(self) -> bool {
         self.is_program() || matches!(self, Self::Agent | Self::Server | Self::Follower)
     }
@@ -77,12 +78,14 @@ impl Caller {
     }
 }
 
-/// The background work and the connection settings that a policy requires of a router, as opposed to the rules for single calls.
+/// Which background work a router does for its servers, such as health checks, and how it sets up connections. It depends on whether the
+/// router calls Consul or a user's service.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Upkeep {
     /// A new session must answer a ping before it gets a call.
     pub(crate) greets: bool,
-    /// Servers that are in use get periodic health checks. The router's maintenance task can then sleep while there are no calls.
+    /// Servers that are in use get periodic health checks. Only routers with this flag let their background task sleep while there are no
+    /// calls, because they have no other periodic work.
     pub(crate) checks_health: bool,
     /// Servers that are in use are periodically asked whether they have a Raft leader.
     pub(crate) checks_leaders: bool,
@@ -90,16 +93,19 @@ pub(crate) struct Upkeep {
     pub(crate) rebalances: bool,
     /// Writes stay on one connection, so that none overtakes another.
     pub(crate) keeps_write_order: bool,
-    /// Calls follow the default [`Balance`](crate::Balance), and not Consul's order of servers.
+    /// Calls are load balanced by `Balance::default()`, and not by the rules with which Consul's clients choose a server.
     pub(crate) has_default_balance: bool,
     /// If set, this replaces Consul's dial timeout.
     pub(crate) dial_timeout: Option<Duration>,
 }
 
 impl Policy {
-    /// For a service of your own. No error text causes a retry. While the list of servers is empty, calls wait as they do in an outage.
+    /// The policy for a client of your own service, rather than of Consul. Consul's error texts cause no retry.
+    ///
+    /// While the list of servers is empty, a call waits and retries as if all servers were down, instead of failing at once.
     pub const SERVICE: Self = Self::of(Caller::Service);
-    /// For a client of Consul's servers. Errors such as `No cluster leader` are retried, and lists are rebalanced every few minutes.
+    /// The policy for a client of Consul's servers. Errors such as `No cluster leader` are retried, and the client shuffles its servers
+    /// every few minutes to spread the load.
     pub const CONSUL: Self = Self::of(Caller::Program);
     /// For a program that calls Consul's or Nomad's servers, and the default of a `Client`. It retries through an election
     /// and a rate limit, and does not shuffle its list of servers.
@@ -128,9 +134,9 @@ impl Policy {
     }
 }
 
-/// The policies of Consul's own agents and servers.
+/// Further [`Policy`] constants, with the retry and failover rules by which Consul's own agents and servers call a server.
 pub trait PolicyExt {
-    /// For a client agent.
+    /// The retry and failover rules of a Consul client agent that calls its servers.
     const CONSUL_AGENT: Policy = Policy::of(Caller::Agent);
     /// For a server that forwards to other datacenters.
     const CONSUL_SERVER: Policy = Policy::of(Caller::Server);

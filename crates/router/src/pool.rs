@@ -80,7 +80,8 @@ pub(crate) const PING: Call<'_> =
 /// The upper 64 bits of the IPv6 prefix `100::/64`, which RFC 6666 reserves for discarded traffic.
 const DISCARD_PREFIX: u128 = 0x0100 << 48;
 
-/// A pool of sessions with servers, which a router leases for its attempts. Clones share the same pool.
+/// A pool of sessions (multiplexed connections) with servers, from which a router borrows one for each attempt of a call. Clones share the
+/// same pool.
 ///
 /// All calls to a server share one session. The first call dials it, and concurrent calls wait for the same dial. A session that has ended,
 /// has no stream left, or whose server is shutting down, is replaced at the next call, while the calls in flight on the old session
@@ -91,8 +92,8 @@ pub struct Pool(Arc<Inner>);
 struct Inner {
     connect: Box<dyn Connect>,
     options: PoolOptions,
-    /// The health check for new sessions, which only a pool for a user's service has. In such a pool, each new session must also respond to
-    /// a ping before it gets a call.
+    /// The health check for new sessions. It is set only if the servers belong to a user's own service, and not to Consul. If it is set,
+    /// each new session must also respond to a ping before it gets a call.
     health_check: Option<Box<dyn HealthCheck>>,
     /// Setting this to true cancels all dials in progress.
     is_abandoned: watch::Sender<bool>,
@@ -192,7 +193,8 @@ impl Pool {
         self.open_in(place, to, route).await
     }
 
-    /// Like [`open`](Self::open), but for the router's own calls. The connection counts against the same limit as the sessions.
+    /// Opens a connection that will carry RPC calls, such as an HTTP/2 connection for gRPC. Unlike a connection from [`open`](Self::open),
+    /// it counts against `connections_max`, together with the pool's yamux connections.
     pub(crate) async fn open_for_calls(&self, to: &Arc<Peer>, route: Route) -> Result<Opened, Cause> {
         let place = self.0.table.lock().connection(&to.datacenter, &self.0.options)?;
         self.open_in(place, to, route).await
@@ -283,8 +285,8 @@ impl Inner {
         if self.greets() { server.name.to_string() } else { address_or_name(server) }
     }
 
-    /// Counts a call against its datacenter's limit on concurrent calls. Returns the token for that, and the server's session if an
-    /// existing session can take the call.
+    /// Counts a call against its datacenter's limit on concurrent calls. Returns a guard that keeps the call counted until it is dropped,
+    /// and the server's session if an existing session can take the call.
     fn enter(&self, to: &Arc<Peer>, follows_writes: bool) -> Result<(Arc<()>, Option<Arc<Pooled>>), Cause> {
         let mut table = self.table.lock();
         let place = table.call(&to.datacenter, &self.options)?;
@@ -322,7 +324,7 @@ impl Inner {
         this.spawn_dial(async move {
             let dialled = pool.dial(&to, must_answer, place).await;
             let told = pool.table.lock().end(&to, dialled);
-            // Sending fails if no call is waiting for the dial any more.
+            // Sending the dial's result on this channel fails if no call is waiting for it any more, which is harmless.
             let _ = tell.send(told);
         });
         Ok(dial)

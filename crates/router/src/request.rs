@@ -1,7 +1,7 @@
 //! The description of an outgoing call, which all parts of the router share.
 //!
-//! Every entry point of the router builds an [`RpcRequest`], and the later steps only borrow it: the policy derives the call's plan from
-//! it, routes match on it, and the session writes its header. To add a header key, add a field to [`CallHeader`]. To add a limit, add a
+//! Every entry point of the router builds an [`RpcRequest`], and the rest of the router only borrows it: to derive the call's retry rules,
+//! to match routing rules, and to write the request's header. To add a header key, add a field to [`CallHeader`]. To add a limit, add a
 //! field to the request.
 mod faulty_servers; // the servers that have failed the queries of a watch
 mod options; // the public types from which a record is built
@@ -40,8 +40,8 @@ pub struct RpcRequest<'a> {
     pub send_within: Option<Duration>,
     /// Maximum number of attempts that may reach a handler.
     pub runs_max: u32,
-    /// For a sticky blocking query, the index that the caller has already seen. The reply to a hedged request is discarded if its `Index`
-    /// is lower.
+    /// For a blocking query that stays with one server, the index that the caller has already seen. If the query is hedged at a second
+    /// server, a reply with a lower `Index` is discarded as outdated.
     pub seen_index: u64,
     /// If the request is one query of a watch, the servers that have failed earlier queries of that watch.
     pub faulty_servers: Option<&'a FaultyServers>,
@@ -78,7 +78,7 @@ pub enum Content<'a> {
 /// The reason why a request is made, which affects its retry rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
-    /// A caller's own call or connection.
+    /// An ordinary call or connection that the application has asked for, as opposed to the router's own probes and to proxied traffic.
     Call,
     /// The router's ping or check of one server.
     Probe,
@@ -151,7 +151,8 @@ impl<'a> Content<'a> {
         if let Self::Encoded(body) | Self::Forwarded(body) = self { body } else { &[] }
     }
 
-    /// Returns the content with its body replaced. A forwarded body stays marked as forwarded, because editing it does not validate it.
+    /// Returns the content with its encoded body replaced. `Forwarded` stays `Forwarded`, which means that the body came from another
+    /// client and was not checked against the method's argument type.
     pub(crate) fn with_body(self, body: &'a [u8]) -> Self {
         if let Self::Forwarded(_) = self { Self::Forwarded(body) } else { Self::Encoded(body) }
     }

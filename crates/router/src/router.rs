@@ -1,13 +1,15 @@
-//! Calls servers of any datacenter. Every call takes these steps:
+//! The router, which sends each call to a server of any datacenter, with load balancing, retries and hedging. Every call takes these steps:
 //!
 //! 1. An entry point such as [`Router::send`] builds an `RpcRequest` (`request.rs`). A `RoutedCall` (`call.rs`) borrows the request, and
-//!    gets an `Exchange` (`exchange.rs`), which is the code of its transport. The policy derives the call's rules once (`policy/plan.rs`).
-//! 2. The driver (`attempts/driver.rs`) asks the `RoutedCall` for an attempt, and the `RoutedCall` picks a server from the directory. A
-//!    call to a user's service never dials. It takes a connected server, or waits (`waiting.rs`) for a background dial (`dials.rs`).
+//!    gets an `Exchange` (`exchange.rs`), which is the code of its transport. Its time limits and retry rules are derived once
+//!    (`policy/plan.rs`).
+//! 2. The retry loop (`attempts/driver.rs`) asks the `RoutedCall` for an attempt, and the `RoutedCall` picks one of the servers in the
+//!    [`Directory`]. A call to Consul dials that server if necessary. A call to a user's own service normally takes a connected server, or
+//!    waits (`waiting.rs`) for a background dial (`dials.rs`).
 //! 3. The `Attempt` (`attempt.rs`) runs the exchange, and may move the call to another server (`steering.rs`).
 //! 4. A reply ends the call. A failure is classified (`policy/classify.rs`), and recorded in its server's health (`record.rs`).
-//! 5. If the attempt fails or its server seems unresponsive, `Attempts` (`attempts/state.rs`) decides whether and when the driver returns
-//!    to step 2 for a retry or a hedged request, or else why the call ends (`attempts/end.rs`).
+//! 5. If the attempt fails or its server seems unresponsive, `Attempts` (`attempts/state.rs`) decides whether and when the retry loop
+//!    returns to step 2 for a retry or a hedged request, or else why the call ends (`attempts/end.rs`).
 mod attempt; // one attempt at one server
 mod call; // one call, which takes the server of each attempt from the directory
 pub(crate) mod connected; // the wait for a first connection
@@ -103,7 +105,8 @@ pub(crate) struct Inner {
     pub(crate) dial_pauses: Mutex<BTreeMap<ServerId, DialPause>>,
     /// Some server seems unresponsive although gossip still reports it as alive.
     ///
-    /// This is a copy of the directory's state, which dials read without taking its lock. It may be one maintenance tick out of date.
+    /// This is computed from the servers' health in `directory`, and cached here so that dials need not take that lock. The background task
+    /// refreshes it every second, so it may be that much out of date.
     pub(crate) has_silent_server: AtomicBool,
     /// The list of servers has routing rules. Calls check this first, so that they need not lock the directory if there are no rules.
     has_routes: AtomicBool,
@@ -120,7 +123,7 @@ pub(crate) struct Inner {
     connectors: [OnceLock<Connector>; Protocol::ALL.len()],
     /// The running dial races. A race dials several servers with staggered starts, for as long as some call waits for a connection.
     races: Mutex<Vec<Weak<Race>>>,
-    /// Wakes the tasks of the dial races when another server may have to be dialled.
+    /// Wakes the background tasks that dial several servers with staggered starts (`races`), when another server may have to be dialled.
     dials_due: Arc<Notify>,
     /// Signals that a server's dial has failed or is overdue.
     dial_events: ServerSignals,
@@ -131,7 +134,8 @@ pub(crate) struct Inner {
     pub(crate) listed: Notify,
     /// Notified when a server is unreachable, or a call finds no server. See [`RouterExt::until_unreachable`].
     pub(crate) unreachable: Notify,
-    /// Wakes the watches when any server reports that it is not serving.
+    /// Wakes the blocking queries and subscriptions in flight when any server reports that it is not serving, so that they can move away
+    /// from it.
     stopped_serving: Notify,
     activity: Arc<Activity>,
     /// True while subscriptions are stuck at a server that seems unresponsive. See [`RouterExt::stalls`].
@@ -156,8 +160,8 @@ impl Inner {
     fn suspect_server(&self, server: &Peer, id: ServerId) {
         let mut directory = self.directory.lock();
         let is_new = directory.suspect(&server.datacenter, id, now());
-        // Update the flag even if the server was already suspected of being unresponsive: gossip may have cleared the suspicion while the
-        // server's circuit breaker is still open.
+        // Update `has_silent_server` even if `is_new` is false. That only means that the server's circuit breaker was already open, and a
+        // gossip event may meanwhile have cleared the mark that the server is unresponsive.
         self.has_silent_server.store(directory.has_silent_server(), Relaxed);
         drop(directory);
         if is_new {
@@ -190,8 +194,10 @@ impl Inner {
         is_fault
     }
 
-    /// Records a server's health report for one service. `name` has the form that
-    /// [`Listed::not_serving`](crate::directory::Listed::not_serving) uses.
+    /// Records a server's health report for one service.
+    ///
+    /// For net/rpc, `name` is a service such as `Jobs`, or empty for the whole server. For gRPC, it is `/package.Jobs`, or `/` for the
+    /// whole server.
     pub(crate) fn set_serving(&self, server: &Peer, name: &str, is_serving: bool) {
         let has_changed = self.directory.lock().set_serving(server, name, is_serving, now());
         self.activity.note();
@@ -330,8 +336,8 @@ impl Router {
 
     /// Runs the router's background work until the future is dropped.
     ///
-    /// It rebalances the lists of servers, pings failed servers to detect their recovery, checks that servers have a leader, and closes
-    /// idle sessions.
+    /// It pings failed servers to detect their recovery, and closes idle sessions. Depending on the router's policy, it also shuffles the
+    /// lists of servers, and checks that servers are healthy or have a Raft leader.
     pub async fn run(&self) {
         maintenance::run(&self.0).await;
     }
@@ -339,8 +345,8 @@ impl Router {
     /// Applies a membership event from the gossip pool of an area.
     ///
     /// A server that has left, or that has failed in the LAN pool, is [removed](Self::remove). The blocking queries and streams of a failed
-    /// server stay with it for as long as their connection responds. A server that has failed in the WAN pool [moves to the end of its
-    /// list](Self::failed).
+    /// server stay with it for as long as their connection responds. A server that has failed in the WAN pool stays in its list, but [is
+    /// avoided](Self::failed).
     pub fn member_changed(&self, area: Area, change: MemberChange, member: &Member) {
         if removes_server(area, change)
             && let Some(server) = ServerMeta::of(member)
@@ -371,7 +377,10 @@ impl Router {
         self.set_splits(datacenter, &[Split::new(1, [Priority::new(servers.into_iter().map(|server| (server, 1)))])]);
     }
 
-    /// As [`set_servers`](Self::set_servers), with the servers divided into weighted splits and their failover priorities.
+    /// Replaces the servers of the router's own datacenter with traffic splits, such as 99 % of the calls for stable servers and 1 % for a
+    /// canary.
+    ///
+    /// Each split has primary servers, and may have failover servers. Servers that stay keep their health and their connections.
     pub fn set_splits(&self, datacenter: &str, splits: &[Split<ServerMeta>]) {
         self.0.has_routes.store(splits.iter().any(|split| split.group.is_some()), Relaxed);
         let replaced = self.0.directory.lock().replace(datacenter, splits, now());
@@ -391,8 +400,8 @@ impl Router {
         self.move_waiters(self.unlist(area, datacenter, name));
     }
 
-    /// Removes a server from the directory and the connection pools, and returns the IDs under which it was listed. Its calls in flight
-    /// continue.
+    /// Removes a server from the router's server lists and connection pools. Its calls in flight continue. Returns the server's IDs, of
+    /// which it has one for each list that contained it.
     fn unlist(&self, area: Area, datacenter: &str, name: &str) -> Vec<ServerId> {
         let mut directory = self.0.directory.lock();
         let name = &*directory.listed_name(area, datacenter, name);
@@ -417,7 +426,8 @@ impl Router {
         self.0.grpc.remove(server);
     }
 
-    /// Moves a server that gossip reports as failed to the end of its list. It is still called if no other server works.
+    /// Records that gossip reports a server as failed. Calls avoid it, and it moves to the end of its list if it was first. It is still
+    /// called if no other server works.
     pub fn failed(&self, area: Area, datacenter: &str, name: &str) {
         self.0.directory.lock().failed(area, datacenter, name, now());
     }
@@ -437,12 +447,13 @@ impl Router {
         self.0.directory.lock().has_datacenter(datacenter)
     }
 
-    /// See [`Directory::by_distance`]. `coordinate` must not call the router.
+    /// Returns the datacenters, nearest first by their servers' network coordinates. See [`Directory::by_distance`]. `coordinate` must not
+    /// call the router.
     pub fn by_distance(&self, coordinate: impl Fn(Area, &str) -> Option<Coordinate>) -> Vec<Arc<str>> {
         self.0.directory.lock().by_distance(coordinate)
     }
 
-    /// See [`Directory::view`].
+    /// Returns a snapshot of the servers' health, latency and load, for display and debugging. See [`Directory::view`].
     pub fn view(&self) -> Vec<ServerView> {
         self.0.directory.lock().view(now())
     }

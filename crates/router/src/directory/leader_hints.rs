@@ -13,7 +13,8 @@ use crate::picker::Fitness;
 /// anew.
 const METHODS_MAX: usize = 1024;
 
-/// The presumed leader for each method that some server has refused. `None`: the leader is not known.
+/// Maps each method that a server has rejected with "not the leader" to the server that is presumed to be its Raft leader. The value is
+/// `None` while that leader is not known.
 #[derive(Debug, Default)]
 pub(crate) struct LeaderHints(BTreeMap<Box<str>, Option<ServerId>>);
 
@@ -38,7 +39,7 @@ impl LeaderHints {
     /// Fills in what is known about the leader of the call's method. A call with a routing key stays with its server, and gets no hint.
     pub(super) fn inform<'a>(&self, choice: Choice<'a>) -> Choice<'a> {
         let Some(hint) = self.0.get(choice.method).filter(|_| choice.key.is_none()) else { return choice };
-        // After a failed attempt, the hint is in doubt, and the call asks every server.
+        // After a failed attempt, the cached leader may be outdated. So the call ignores it, and looks for the leader among all servers.
         Choice { needs_leader: true, leader: hint.filter(|_| !choice.follows_attempt()), ..choice }
     }
 }
@@ -52,7 +53,8 @@ impl Choice<'_> {
         if !self.needs_leader {
             fitness
         } else if fitness == Fitness::Suspected {
-            // This may be the old leader, frozen. A write would hang there, although an election is about to replace it.
+            // A server that has stopped answering pings may be the old leader, whose process hangs. Rank it below the followers: a write
+            // would hang there, although an election is about to replace it.
             Fitness::LeftOut
         } else if self.followers.contains(&server) || self.leader.is_some_and(|leader| leader != server) {
             fitness.max(Fitness::Follower)

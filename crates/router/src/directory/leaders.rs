@@ -1,5 +1,5 @@
-//! Schedules leader checks, which ask each listed server whether it knows a Raft leader. [`LeaderStatus`](super::LeaderStatus) has the
-//! rules for one server.
+//! Schedules leader checks, in which a client asks the Consul servers that it knows whether they have a Raft leader.
+//! [`LeaderStatus`](super::LeaderStatus) has the rules for one server.
 use std::time::{Duration, Instant};
 
 use super::{Directory, Pick};
@@ -28,8 +28,9 @@ impl Directory {
         self.checks_leaders
     }
 
-    /// Chooses every server whose leader check is due. Report each result to [`ended`](Self::ended), and then to
-    /// [`leader_checked`](Self::leader_checked). The only server of a datacenter is never checked.
+    /// Returns the servers that are due to be asked whether they have a Raft leader. A server that is alone in its list is never asked.
+    ///
+    /// Report each result to [`ended`](Self::ended), and then to [`leader_checked`](Self::leader_checked).
     pub(crate) fn leader_checks(&mut self, now: Instant) -> Vec<Pick> {
         let mut due = Vec::new();
         for list in self.datacenters.values_mut().flatten().filter(|list| list.servers.len() > 1) {
@@ -68,11 +69,11 @@ impl ServerList {
     }
 
     fn leader_checks(&mut self, has_routine_checks: bool, now: Instant, due: &mut Vec<Pick>) {
-        // A server whose circuit breaker is open is already probed by the breaker. Its leader matters only if blocking queries or streams
-        // still wait there.
+        // Do not ask a server whose circuit breaker is open whether it has a Raft leader, because the breaker already probes it. The
+        // exception is a server at which blocking queries or streams still wait, since they may have to move.
         let matters = |listed: &Listed| !listed.health.is_left_out() || listed.usage.waiting > 0;
-        // While a server has lacked a leader for two checks and no other server is known to have one, all servers are checked to find an
-        // alternative.
+        // If a server has answered "no Raft leader" twice and no other server is known to have a leader, ask all servers, to find one that
+        // the calls could move to.
         let stranded = || {
             self.servers
                 .iter()

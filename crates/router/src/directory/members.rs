@@ -21,7 +21,7 @@ pub enum Misfit {
     Tag {
         /// Name of the tag.
         name: String,
-        /// The tag's value, or an empty string if the tag is missing.
+        /// The value of the member's gossip tag, or an empty string if the member lacks that tag.
         value: String,
     },
     /// The member's tags name no datacenter.
@@ -33,7 +33,7 @@ pub enum Misfit {
     /// The member's RPC port is 0.
     #[error("it has no server port")]
     NoPort,
-    /// The directory already has the maximum number of datacenters, [`DATACENTERS_MAX`].
+    /// The member would add a datacenter, but the router already knows the maximum number of datacenters, [`DATACENTERS_MAX`].
     #[error("there are {DATACENTERS_MAX} datacenters already")]
     TooManyDatacenters,
     /// The member's datacenter already has the maximum number of servers, [`SERVERS_MAX`].
@@ -45,7 +45,7 @@ pub enum Misfit {
 ///
 /// A failed server's address may be reused by a server of another cluster, which would accept this cluster's writes. Only gossip can tell
 /// the two apart, so a failed server of the LAN pool is removed until gossip reports it again. Gossip between datacenters fails more often
-/// than the servers do, so a failed server of the WAN pool only moves to the end of its list. Consul has both rules.
+/// than the servers do, so a failed server of the WAN pool stays in its list, and is only avoided. Consul has both rules.
 pub(crate) fn removes_server(area: Area, change: MemberChange) -> bool {
     matches!((change, area), (MemberChange::Left | MemberChange::Reaped, _) | (MemberChange::Failed, Area::Lan))
 }
@@ -54,7 +54,7 @@ impl Directory {
     /// Applies a membership event from an area's gossip pool. If the member should be a server but cannot be used, returns the reason.
     ///
     /// A server that has left, or that has failed in the LAN pool, is [removed](Self::remove). A server that has failed in the WAN pool
-    /// [moves to the end of its list](Self::failed).
+    /// stays in its list, but [is avoided](Self::failed).
     pub fn member_changed(
         &mut self,
         area: Area,

@@ -17,8 +17,9 @@ use crate::{
 const DELAY_MIN: Duration = Duration::from_secs(120);
 /// Maximum random time that is added to `DELAY_MIN`.
 const JITTER: Duration = Duration::from_secs(60);
-/// The delay between rebalances is at least this time multiplied by the area's members per server. This limits the rate of reconnections
-/// that each server of a large area gets.
+/// The delay between two shuffles of a server list is at least this time multiplied by the number of gossip members per server.
+///
+/// This limits the rate at which the clients of a large cluster reconnect to each server.
 const DELAY_PER_MEMBER: Duration = Duration::from_micros(15_625);
 
 /// A proposed random order for a server list. The caller pings the servers in this order until one responds.
@@ -26,14 +27,14 @@ const DELAY_PER_MEMBER: Duration = Duration::from_micros(15_625);
 pub struct Rebalance {
     /// The gossip pool that the server list belongs to.
     pub area: Area,
-    /// Datacenter of the list.
+    /// The datacenter whose servers are being reordered.
     pub datacenter: Arc<str>,
     /// The servers in their new order. Pass each ID to [`Directory::pick_server`] to ping the server.
     pub servers: Vec<ServerId>,
 }
 
-/// Returns the delay until a list's next rebalance: 2 to 3 minutes, or longer if the area has many `members` for each of the list's
-/// `servers`.
+/// Returns the delay until a client next shuffles its list of servers: 2 to 3 minutes, or longer if the gossip pool has many `members` for
+/// each of the `servers`.
 fn rebalance_delay(servers: usize, members: usize, random: &mut Rng) -> Duration {
     let floor = DELAY_MIN + Duration::from_nanos(random.u64(..JITTER.as_nanos() as u64));
     let scaled = (members as u128 * DELAY_PER_MEMBER.as_nanos()).checked_div(servers as u128);
@@ -61,10 +62,11 @@ impl Directory {
         due
     }
 
-    /// Applies the new order of a list.
+    /// Reorders a datacenter's servers into the random order that `rebalance` proposes, after the caller has pinged them.
     ///
     /// `answered` is the position in `rebalance.servers` of the first server that responded to a ping, which becomes the list's first
-    /// server. If no server responded, the list keeps its order and is marked as offline.
+    /// server. If no server responded, the list keeps its order and is marked as offline. The list also keeps its order while a cancelled
+    /// write may still reach its first server.
     pub fn rebalanced(&mut self, rebalance: &Rebalance, answered: Option<usize>, now: Instant) {
         let members = self.members.get(&rebalance.area).copied().unwrap_or_default();
         let Some(lists) = self.datacenters.get_mut(&rebalance.datacenter) else { return };
@@ -102,7 +104,7 @@ impl Directory {
     }
 }
 
-/// Servers of these lists, each with its area.
+/// Iterates over the servers of all `lists`, each paired with the gossip pool (LAN or WAN) of its list.
 fn listed<'l>(lists: impl IntoIterator<Item = &'l mut ServerList>) -> impl Iterator<Item = (Area, &'l mut Listed)> {
     lists.into_iter().flat_map(|list| {
         let area = list.area;
@@ -113,7 +115,7 @@ fn listed<'l>(lists: impl IntoIterator<Item = &'l mut ServerList>) -> impl Itera
 impl ServerList {
     /// Sorts the servers as in `order`, rotated so that `order[first]` comes first. Servers that are not in `order` come last.
     fn reorder(&mut self, order: &[ServerId], first: usize) {
-        // The server that responded has been removed since, so keep the current order.
+        // `order[first]` is the server that answered a ping. If it has been removed since, do not reorder the list.
         if order.get(first).is_none_or(|id| self.by_id(*id).is_none()) {
             return;
         }

@@ -1,4 +1,5 @@
-//! The metric handles of one server. They are cached in the server's directory entry, so that a call does not have to look them up.
+//! The metric handles of one server. They are cached with the router's other state for that server, so that a call does not have to look
+//! them up in the metrics registry.
 use metrics::{Counter, Histogram};
 use proconsul_types::internal::metric;
 

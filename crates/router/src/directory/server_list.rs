@@ -31,10 +31,13 @@ pub(crate) struct Listed {
     pub(crate) has_failed: bool,
     /// True if the server has failed and a live server has the same address, as when a node restarts under a new name.
     pub(crate) is_replaced: bool,
-    /// When the caller last [moved its writes away](ServerList::leave) from this server.
+    /// When this client last [stopped sending its writes](ServerList::leave) to this server, for example because a write failed there.
     pub(super) left_at: Option<Instant>,
-    /// The latest time at which the server [may have had a write](super::Directory::write_is_unlimited) to which its announced delivery
-    /// time limit does not apply.
+    /// The latest time at which this server [may have had a write](super::Directory::write_is_unlimited) that can arrive later than the
+    /// server promises.
+    ///
+    /// A server announces how long a write that it forwards to its leader can stay in transit. That limit does not cover, for example, a
+    /// write to another datacenter.
     pub(super) unlimited_write_at: Option<Instant>,
     pub(crate) leader: LeaderStatus,
     /// True if this server knows no Raft leader while another server of the list knows one.
@@ -56,40 +59,50 @@ pub(crate) struct Listed {
 pub(crate) struct ServerUsage {
     /// Number of blocking queries and streams in flight.
     pub(crate) waiting: u32,
-    /// Number of watches in flight. Unlike other waiting calls, a watch moves to another server if its server reports `NOT_SERVING`.
+    /// Number of idempotent blocking queries and subscriptions in flight. Unlike other long-lived calls, these move to another server if
+    /// this server reports `NOT_SERVING`.
     pub(crate) watches: u32,
     /// True if a call has begun since the server's last leader check or health check.
     pub(crate) is_recent: bool,
-    /// When the periodic scan for due leader checks first found calls in flight at this server. It is cleared when no call is in flight.
+    /// Since when this server has had calls in flight, as seen by the periodic task that asks servers whether they have a Raft leader. It
+    /// is cleared when no call is in flight.
     pub(crate) busy_since: Option<Instant>,
     /// Earliest time of the next health check.
     pub(crate) next_check: Option<Instant>,
-    /// Counts the non-idempotent sticky calls in flight: each of them holds a clone until it has its final status.
+    /// Counts the non-idempotent calls in flight that were sent here because the client keeps such calls on one server. Each of them holds
+    /// a clone until it has its final status.
     pub(crate) sticky_calls: Arc<()>,
 }
 
-/// Servers of one datacenter in one area, or of one priority of a split.
+/// An ordered list of servers to choose from. For Consul, it holds one datacenter's servers in one gossip pool (LAN or WAN).
+///
+/// For a user's service, it holds one failover priority of one traffic split, such as the primary servers of a canary.
 #[derive(Debug)]
 pub(crate) struct ServerList {
     pub(crate) area: Area,
-    /// The index of the split that this list belongs to. The lists of one split are stored in priority order.
+    /// The index of the traffic split (a weighted share of the calls, such as a canary) that these servers belong to.
+    ///
+    /// A split has one list for each failover priority, and these lists are stored in priority order.
     pub(crate) split: usize,
     /// Number of further servers that service discovery has omitted as unhealthy. See
     /// [`Priority::with_unhealthy`](crate::Priority::with_unhealthy).
     pub(crate) unhealthy: usize,
-    /// The servers. Sticky calls go to the first. Servers beyond position [`SERVERS_MAX`] get only calls with a key, and calls under
-    /// `FirstListed`.
+    /// The servers, in order. Calls that are not load balanced, but stay with one server, go to the first.
+    ///
+    /// Servers beyond position [`SERVERS_MAX`] get calls only through consistent hashing of a call's key, or under the policy
+    /// `Balance::FirstListed`.
     pub(crate) servers: Vec<Listed>,
     /// True if no server responded to the pings of the last rebalance, or if the list has never had a server.
     pub(crate) is_offline: bool,
     /// When the list is next shuffled, or `None` if that has not been scheduled yet.
     pub(crate) rebalance_at: Option<Instant>,
-    /// The load balancing policy. With `None`, the servers are chosen by Consul's [`Order`](crate::Order).
+    /// The load balancing policy. With `None`, the servers are chosen by the rules for calls to Consul, which [`Order`](crate::Order)
+    /// selects.
     pub(crate) balance: Option<Balance>,
     /// The server that the sticky calls currently belong to. Sticky calls are the calls that all go to one server.
     pub(crate) sticky: Option<ServerId>,
-    /// Set to the server of the sticky calls when that server closes a connection for reaching its maximum age. The sticky calls then draw
-    /// a new server.
+    /// The server that gets all of this client's non-balanced ("sticky") calls, if it has closed a connection for reaching its maximum age.
+    /// A new server is then chosen at random for those calls.
     pub(super) aged: Option<ServerId>,
     /// The virtual clock of the weighted round robin, against which each server's [`RoundRobinState`] is scheduled.
     pub(crate) clock: u128,
@@ -174,8 +187,8 @@ impl ServerList {
         Some(removed.peer)
     }
 
-    /// Records that gossip reports a server as failed. That opens the server's circuit breaker, and another server becomes the first of the
-    /// list.
+    /// Records that gossip reports a server as failed. That opens the server's circuit breaker. If it was the preferred server, at the
+    /// front of this list, it also moves to the end.
     pub(crate) fn failed(&mut self, name: &str, now: Instant) {
         let Some(at) = self.position(name) else { return };
         self.servers[at].has_failed = true;
@@ -184,7 +197,7 @@ impl ServerList {
         self.mark_replaced();
     }
 
-    /// Moves a server to the end if it is the first.
+    /// If the server is first in the list, moves it to the end, with the exceptions of [`move_to_end`](Self::move_to_end).
     pub(crate) fn cycle(&mut self, id: ServerId) {
         if self.servers.first().is_some_and(|first| first.id == id) {
             self.move_to_end(id);
@@ -204,7 +217,8 @@ impl ServerList {
         }
     }
 
-    /// Draws a new random server for the sticky calls, if their server has [closed a connection for its age](Self::aged).
+    /// Chooses a new random server for the calls that all go to one server ("sticky" calls), if their server has [closed a
+    /// connection](Self::aged) that reached its `max_connection_age`.
     ///
     /// This is postponed while that server has a sticky call in flight, so that no call overtakes an earlier call.
     pub(super) fn renew_sticky_choice(&mut self, random: &mut Rng) {
@@ -213,11 +227,11 @@ impl ServerList {
             Some(first) if Arc::strong_count(&first.usage.sticky_calls) > 1 => return,
             Some(_) => {
                 random.shuffle(self.active());
-                // Assign the sticky calls to the drawn server even if it is not connected yet. Otherwise they would never reach a newly
-                // added server.
+                // Send the calls that stay with one server to the new first server, even if it is not connected yet. Otherwise they would
+                // never reach a newly added server.
                 self.sticky = self.servers.first().map(|first| first.id);
             }
-            // The sticky calls have already moved to another server for some other reason.
+            // The server that closed the connection is not first in the list any more, so its calls have already moved.
             None => {}
         }
         self.aged = None;
@@ -231,9 +245,10 @@ impl ServerList {
         refusing.for_each(|listed| listed.health.hasten_trial(now));
     }
 
-    /// Marks the servers that know no leader while another server knows one.
+    /// Sets `is_behind` on each server that knows no Raft leader while another server knows one.
     ///
-    /// Such a server also loses the first position, so that callers do not all return to it at once when it recovers.
+    /// If such a server is at the front of the list, and so is preferred for calls, it moves to the end, so that callers do not all return
+    /// to it at once when it recovers. A list that keeps writes in order first waits until the server's pending writes have expired.
     pub(crate) fn mark_behind(&mut self) {
         for at in 0..self.servers.len() {
             let own = self.servers[at].leader;
@@ -326,7 +341,8 @@ impl Listed {
         !self.health.is_left_out() && self.turn.weight > 0 && self.is_serving("/")
     }
 
-    /// Returns true if a ping or a dial is overdue, but no attempt has failed and gossip does not report the server as failed.
+    /// Returns true if this server is late in answering a ping or accepting a connection, but no call to it has failed and gossip does not
+    /// report it as failed.
     pub(crate) fn is_merely_suspected(&self) -> bool {
         self.health.is_suspected && self.health.failures == 0 && !self.has_failed
     }

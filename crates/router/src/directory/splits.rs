@@ -18,23 +18,28 @@ use crate::{
     routes::{RequestHead, RouteAction, SplitGroup, SplitHeaders},
 };
 
-/// The traffic splits of the directory's own datacenter. There are none if the datacenter has a single plain list of servers.
+/// How the calls to the local datacenter are divided into traffic splits (weighted shares, such as a canary). There are no splits if the
+/// datacenter has a single plain list of servers.
 #[derive(Debug, Default)]
 pub(super) struct Splits {
     pub(super) all: Vec<SplitState>,
-    /// For each group of splits, the virtual clock of the weighted round robin among its splits.
+    /// For each route destination, the current time of the stride scheduler (a weighted round robin) that divides the destination's calls
+    /// among its traffic splits.
     pub(super) clocks: Vec<u128>,
-    /// A fixed random number, a fraction of 2^64, that selects the failover priority for all sticky calls of this client. Sticky calls all
-    /// go to one server.
+    /// A fixed random number, a fraction of 2^64, that decides between the primary servers and each set of failover servers.
+    ///
+    /// It is used for the calls that must all go to one server, so that they all decide alike.
     pub(super) sticky_point: u64,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct SplitState {
     pub(super) turn: RoundRobinState,
-    /// The number, a fraction of 2^64, that selected the failover priority for this split's latest load-balanced call.
+    /// The number that decided whether this traffic split's latest load-balanced call went to its primary servers or to failover servers.
+    ///
+    /// It is a fraction of 2^64, which selects a position along their shares of the calls.
     pub(super) point: u64,
-    /// If set, the split never hands its calls to other splits, and fails them with this error while it has no servers. See
+    /// If set, this traffic split does not fail over to other splits, and its calls fail with this error while it has no servers. See
     /// [`Split::keeping_share`].
     pub(super) error_when_empty: Option<Arc<str>>,
     pub(super) headers: Option<Arc<SplitHeaders>>,
@@ -43,8 +48,10 @@ pub(super) struct SplitState {
 }
 
 impl SplitState {
-    /// Returns true if this client sends calls to the split. A split behind a route counts only after its first call, because the client
-    /// may never use that route.
+    /// Returns true if this client sends calls to this traffic split.
+    ///
+    /// If the service has routing rules, a split counts only after its first call, because the client's requests may never match the rule
+    /// that leads to it.
     pub(super) fn gets_calls(&self) -> bool {
         self.turn.weight > 0 && (self.group.is_none() || self.has_had_call)
     }
@@ -74,8 +81,8 @@ pub(crate) struct Replaced {
 }
 
 impl Directory {
-    /// Replaces the servers of a datacenter. A server that stays keeps its entry, with its health and load, even if it moves to another
-    /// split or priority.
+    /// Replaces the servers of a datacenter. A server that stays keeps its recorded health and load, even if it moves to another traffic
+    /// split or failover priority.
     pub(crate) fn replace(&mut self, datacenter: &str, splits: &[Split<ServerMeta>], now: Instant) -> Replaced {
         let lists = self.datacenters.remove(datacenter).unwrap_or_default();
         let (mut lists, other_areas): (Vec<_>, Vec<_>) = lists.into_iter().partition(|list| list.area == Area::Lan);
@@ -83,8 +90,9 @@ impl Directory {
             .flat_map(|(at, split)| split.priorities.iter().map(move |priority| (at, priority)))
             .collect();
 
-        // Take out only the entries that a list does not need any more, as spares for the other lists. So a server that is in several
-        // priorities keeps the same entry in each.
+        // There is one server list for each failover priority. Move the servers that have left a list into `spare`, so that another list
+        // can take them over with their health and load. All others stay in place, so a server that is in several lists keeps its state in
+        // each.
         let mut spare: HashMap<String, Vec<Listed>> = HashMap::new();
         for (at, list) in lists.iter_mut().enumerate() {
             let servers = priorities.get(at).into_iter().flat_map(|(_, priority)| &priority.servers);
@@ -93,7 +101,7 @@ impl Directory {
                 spare.entry(listed.server.name.clone()).or_default().push(listed);
             }
         }
-        // The first list holds the retry budget, so it stays even if there are no servers.
+        // Keep at least one server list even if there are no servers, because the datacenter's retry budget is stored in its first list.
         lists.resize_with(priorities.len().max(1), || ServerList::new(Area::Lan, self.balance, self.keeps_write_order));
         let mut replaced = Replaced::default();
         for (list, (split, priority)) in lists.iter_mut().zip(&priorities) {
@@ -121,8 +129,9 @@ impl Directory {
         replaced
     }
 
-    /// Fills a list with the servers of a priority, and sets their weights and their order. Entries in `spare` are reused for servers that
-    /// come from another list.
+    /// Fills `list` with the servers of one failover priority, and sets their weights and their order.
+    ///
+    /// `spare` holds, by name, the state of servers that have left other lists. A server that moves here from such a list keeps that state.
     fn fill(
         &mut self,
         list: &mut ServerList,
@@ -139,7 +148,7 @@ impl Directory {
                 continue;
             }
             let at: Option<usize> = known.get(&server.name).copied().or_else(|| {
-                // Reset the round-robin position, because it refers to the virtual clock of the server's previous list.
+                // This server comes from another list. Reset its place in the round robin, because each list runs a separate schedule.
                 list.servers.push(Listed { turn: RoundRobinState::default(), ..spare.get_mut(&server.name)?.pop()? });
                 Some(list.servers.len() - 1)
             });
@@ -159,8 +168,8 @@ impl Directory {
         list.unhealthy = priority.unhealthy;
         list.is_offline &= list.servers.is_empty();
 
-        // Shuffle, so that different clients send their sticky calls to different servers. The server that already has this client's sticky
-        // calls stays first.
+        // Shuffle, because calls that are not load balanced go to the first server, and different clients should use different servers. A
+        // server that already gets these calls from this client stays first.
         let keeps_list_order = self.balance.is_none() || self.has_fixed_order();
         if !keeps_list_order && list.servers.len() > SERVERS_MAX {
             subset::put_first(&mut places, *self.subset_seed.get_or_insert_with(|| self.random.u64(..)));
@@ -193,7 +202,8 @@ impl Directory {
             let group = number_of(split.group.as_ref());
             clocks.resize(clocks.len().max(group + 1), 0);
             if group != number_of(state.group.as_ref()) {
-                // Reset the round-robin position, because it refers to the virtual clock of the split's previous group.
+                // This traffic split has moved to another route destination. Reset its place in the round robin, because each destination
+                // runs a separate schedule.
                 (state.turn, state.has_had_call) = (RoundRobinState::default(), false);
             }
             state.turn.weigh(split.weight, clocks[group], &mut self.random);
@@ -208,8 +218,8 @@ impl Directory {
         Some(self.splits.all.first()?.group.as_ref()?.table.select(head()))
     }
 
-    /// Returns the error that a split's calls get while it lists no server. Only a split that never hands its calls to other splits has
-    /// one.
+    /// Returns the error for calls to the traffic split with this index while it has no servers. Only a split that is configured not to
+    /// fail over to other splits has such an error.
     pub(crate) fn error_of_split(&self, split: Option<usize>) -> Option<Arc<str>> {
         self.splits.all.get(split?)?.error_when_empty.clone()
     }

@@ -37,16 +37,17 @@ impl Directory {
         is_new
     }
 
-    /// Returns true if the attempt's server is a temporary substitute: the first server of its list is another server, which is suspected
-    /// of being unresponsive.
+    /// Returns true if the attempt's server only substitutes for the client's preferred server (the first in the server list), which is
+    /// suspected of being unresponsive.
     pub(crate) fn is_stand_in(&mut self, pick: &Pick) -> bool {
         let first = self.list_of(pick).and_then(|list| list.servers.first());
         first.is_some_and(|first| first.id != pick.id && first.health.is_suspected)
     }
 
-    /// Returns true if the `checked` server names a `leader` that itself disagrees.
+    /// Returns true if the `checked` server has reported `leader` as its Raft leader, but the server at that address says that there is no
+    /// leader.
     ///
-    /// That is the case if `leader` is the address of another listed server, which is responsive and last reported that it knows no leader.
+    /// That server must be another server of the same list, and responsive. Its answer is the one from the last time that it was asked.
     pub(crate) fn denies_leading(&mut self, checked: &Pick, leader: SocketAddr) -> bool {
         let mut servers = self.list_of(checked).into_iter().flat_map(|list| &list.servers);
         servers.any(|listed| {
@@ -55,7 +56,8 @@ impl Directory {
         })
     }
 
-    /// Returns the health rank of the best server that a call could go to.
+    /// Returns how healthy the best server is that a call with these criteria could use, or `Fitness::Down` if there is none. Callers use
+    /// this to decide whether moving or hedging a call would help.
     pub(crate) fn alternative(&self, datacenter: &str, choice: Choice<'_>, now: Instant) -> Fitness {
         self.best_fitness(datacenter, choice, now).unwrap_or(Fitness::Down)
     }
@@ -67,7 +69,8 @@ impl Directory {
         servers.any(|listed| is_named(&listed.peer.address.to_string()) || is_named(&listed.peer.name))
     }
 
-    /// Returns true if another server of an attempt's datacenter is connected for this protocol, and is not suspected.
+    /// Returns true if the datacenter has a server other than `pick`'s that is connected for this protocol, and is not suspected of being
+    /// unresponsive.
     pub(crate) fn has_other_ready(&self, pick: &Pick, protocol: Protocol) -> bool {
         let mut servers =
             self.datacenters.get(&pick.server.datacenter).into_iter().flatten().flat_map(|list| &list.servers);
@@ -78,8 +81,8 @@ impl Directory {
         self.balance == Some(Balance::FirstListed)
     }
 
-    /// Returns true if streams or blocking queries are waiting at a server that seems unresponsive, and that server's list has other
-    /// servers.
+    /// Returns true if streaming calls or blocking queries are waiting at a server that seems unresponsive, and the client knows other
+    /// servers that they could use instead.
     pub(crate) fn has_stalled_streams(&self) -> bool {
         let lists = self.datacenters.values().flatten().filter(|list| list.servers.len() > 1);
         lists.flat_map(|list| &list.servers).any(|listed| listed.usage.waiting > 0 && listed.health.is_suspected)
@@ -104,7 +107,7 @@ impl Directory {
         Some(&mut self.datacenters.get_mut(datacenter)?.first_mut()?.budget)
     }
 
-    /// Returns the servers of a datacenter in an area.
+    /// Returns the name and ID of each server of a datacenter that is known through the gossip pool `area` (LAN or WAN).
     pub(crate) fn servers(&mut self, area: Area, datacenter: &str) -> impl Iterator<Item = (&str, ServerId)> {
         let lists = self.datacenters.get(datacenter).into_iter().flatten().filter(move |list| list.area == area);
         lists.flat_map(|list| &list.servers).map(|listed| (listed.server.name.as_str(), listed.id))
@@ -126,8 +129,9 @@ impl Directory {
         records.fold(false, |has_changed, listed| listed.set_serving(name, is_serving, now) | has_changed)
     }
 
-    /// Records that a server has closed a connection because it reached its maximum age. If the sticky calls go to that server, they will
-    /// draw a new server.
+    /// Records that a server has closed a connection because the connection reached its maximum age.
+    ///
+    /// Under `Balance::StickyWrites`, all writes go to one server. If this is that server, a new one will be chosen at random.
     #[cfg(feature = "grpc")]
     pub(crate) fn connection_aged(&mut self, server: &Peer) {
         let lists = self.datacenters.get_mut(&server.datacenter).into_iter().flatten();
@@ -144,8 +148,9 @@ impl Directory {
         !self.splits.all.is_empty() || lists.any(|list| list.servers.len() > 1)
     }
 
-    /// Returns a pick for each server whose health check is due. A client with only one server never checks it, because calls have no
-    /// alternative.
+    /// Returns the servers whose health check is due, each as a `Pick` with which the caller sends the check.
+    ///
+    /// A client with only one server and no traffic splits never checks it, because calls have no alternative.
     pub(crate) fn health_checks(&mut self, can_check: impl Fn(&Arc<Peer>) -> bool, now: Instant) -> Vec<Pick> {
         let mut due = Vec::new();
         let has_splits = !self.splits.all.is_empty();

@@ -1,4 +1,5 @@
-//! Chooses the servers of a long list over which one client balances its calls.
+//! Subsetting: if a service has very many servers, each client balances its calls over only a random subset of them, which this module
+//! chooses.
 use std::{cmp::Reverse, collections::HashMap};
 
 use super::{Listed, Protocol, SERVERS_MAX};
@@ -7,8 +8,10 @@ use crate::picker::{balancer::mix, key_of};
 /// The position and the weight of each server of a list, by name.
 pub(super) type Places<'a> = HashMap<&'a str, (usize, u32)>;
 
-/// Renumbers the positions so that a weighted random subset of the servers has the first [`SERVERS_MAX`]. Each `seed` gives a different
-/// subset, which changes little when the list changes.
+/// Chooses a weighted random subset of [`SERVERS_MAX`] servers, and moves it to the front by rewriting each server's list position in
+/// `places`.
+///
+/// Each `seed` gives a different subset, which changes little when the list changes.
 ///
 /// This is priority sampling: a server's priority is its weight divided by a random fraction, and the highest priorities are chosen. The
 /// highest priority that was not chosen is the threshold. A chosen server whose weight is below the threshold gets the threshold as its
@@ -29,8 +32,10 @@ pub(super) fn put_first(places: &mut Places<'_>, seed: u64) {
     }
 }
 
-/// Swaps a connected server into the subset (the first `SERVERS_MAX` servers) if the subset has none, as can happen when a short list
-/// grows. Calls would otherwise wait for a dial.
+/// Calls are balanced over only the first `SERVERS_MAX` servers.
+///
+/// If none of them is connected, as can happen when a short list grows, this swaps a connected server in among them. Calls would otherwise
+/// wait for a dial.
 pub(super) fn keep_ready_server(servers: &mut [Listed]) {
     for protocol in Protocol::ALL {
         if let Some(at @ SERVERS_MAX..) = servers.iter().position(|listed| listed.is_ready(protocol)) {

@@ -3,7 +3,8 @@ use std::{net::SocketAddr, sync::Arc, time::Duration, time::Instant};
 
 use super::{Area, Directory, Listed, ServerList, faults::SelectionMode};
 
-/// The state of a server, as its client knows it. A client with a plain list of servers has one area and one datacenter.
+/// The state of a server, as its client knows it. If the client has a plain list of servers and no gossip, `area` and `datacenter` are the
+/// same for all its servers.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ServerView {
     /// The gossip pool in which Consul has found the server.
@@ -30,8 +31,10 @@ pub struct ServerView {
 }
 
 impl Directory {
-    /// Returns the state of every server, ordered by datacenter, area and position, followed by the gossip members that were rejected as
-    /// servers.
+    /// Returns the state of the servers, ordered by datacenter, gossip pool and position, followed by the gossip members that were rejected
+    /// as servers.
+    ///
+    /// Of a very long list, only the servers over which this client balances its calls are included.
     pub fn view(&self, now: Instant) -> Vec<ServerView> {
         let lists =
             self.datacenters.iter().flat_map(|(datacenter, lists)| lists.iter().map(move |it| (datacenter, it)));
@@ -95,8 +98,8 @@ impl Directory {
             remark_since("it has far more faults than the other servers", outlier.since);
         }
         if list.servers.len() > 1 && routing != SelectionMode::Fixed {
-            // Once the sticky calls have moved permanently, no call clears `unavailable_since`. So report it only until the server is due
-            // for a probe call.
+            // Only a call to this server clears `unavailable_since`, and none may come once the calls that stay with one server have moved
+            // elsewhere. So show this remark only until the server is due to be tried again.
             if let Some(since) =
                 faults.unavailable_since.filter(|_| listed.repels(SelectionMode::Sticky, list.calls, "", now))
             {

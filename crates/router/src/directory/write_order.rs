@@ -38,10 +38,11 @@ const PIN_TIME: Duration = Duration::from_secs(40);
 /// How long a Consul server without a leader waits for one before it fails a write, by default. Until then it may still forward the write.
 const LEADERLESS_HOLD: Duration = Duration::from_secs(7);
 
-/// Safety margin that is added to the time for which a server says it may still deliver a forwarded write. That time is counted from when
-/// the server lost its leader.
+/// Safety margin that is added to the delivery time limit that a server announces: for how long after it has lost its Raft leader a write
+/// that it had forwarded may still arrive there.
 ///
-/// A forwarded write may first wait 0.9 s for a dial, and the kernel starts its timeout only at the first retransmission.
+/// The server enforces that limit with `TCP_USER_TIMEOUT`, which the kernel starts only at the first retransmission. A forwarded write may
+/// also first wait 0.9 s for a dial.
 const DELIVERY_MARGIN: Duration = Duration::from_secs(2);
 
 /// The latest write that was sent, and that its caller then stopped waiting for. It may still arrive, so later writes must go to the same
@@ -50,7 +51,8 @@ const DELIVERY_MARGIN: Duration = Duration::from_secs(2);
 pub(crate) struct GivenUpWrite {
     server: ServerId,
     at: Instant,
-    /// Can be upgraded as long as the write's connection exists. It is `None` for a custom `Session` implementation.
+    /// A weak reference that is alive as long as the connection that carried the abandoned write request exists. It is `None` for a custom
+    /// `Session` implementation.
     connection: Option<Weak<()>>,
 }
 
@@ -65,7 +67,8 @@ impl Directory {
     /// it.
     ///
     /// A failed read or a rebalance may have put another server first while the write was in flight. The write's server then becomes first
-    /// again.
+    /// again, unless that other server is pinned itself. Nothing is pinned if the writes have deliberately left the write's server since it
+    /// was sent.
     pub(crate) fn write_given_up(&mut self, pick: &Pick, connection: Option<Weak<()>>, now: Instant) {
         let Some(list) = self.list_of(pick) else { return };
         let is_still_used = |it: &Listed| it.id == pick.id && it.left_at.is_none_or(|left_at| left_at <= pick.began);
@@ -77,21 +80,27 @@ impl Directory {
         }
     }
 
-    /// Records that a write may be delayed somewhere that its server's announced delivery time does not cover, such as on the way to the
-    /// server or to another datacenter.
+    /// Records that a write to this server may arrive later than the server promises.
+    ///
+    /// A server announces how long a write that it forwards to its Raft leader can stay in transit. That limit does not cover a delay on
+    /// the way to the server, or to another datacenter.
     pub(crate) fn write_is_unlimited(&mut self, pick: &Pick, now: Instant) {
         if let Some(listed) = self.listed(pick) {
             listed.unlimited_write_at = Some(now);
         }
     }
 
-    /// Returns true if the writes to a datacenter have to stay with this server.
+    /// Returns true if all writes to a datacenter must keep going to this server.
+    ///
+    /// That is so while a write that was cancelled or timed out may still reach the server, because it could overwrite later writes that
+    /// went elsewhere.
     pub(crate) fn is_pinned(&self, datacenter: &str, id: ServerId) -> bool {
         let mut lists = self.datacenters.get(datacenter).into_iter().flatten();
         lists.any(|list| list.is_pinned() && list.servers[0].id == id)
     }
 
-    /// Unpins each server whose given-up write cannot arrive any more, because `PIN_TIME` has passed or the write's connection has closed.
+    /// Lets writes switch servers again wherever they were tied to one server by a cancelled or timed-out write that cannot arrive any
+    /// more: `PIN_TIME` has passed, or its connection has closed.
     pub(crate) fn release_pins(&mut self, now: Instant) {
         for list in self.datacenters.values_mut().flatten() {
             let Some(GivenUpWrite { server, at, connection }) = &list.given_up else { continue };
@@ -105,7 +114,8 @@ impl Directory {
 }
 
 impl Listed {
-    /// Returns how long this server must have been without a leader before it cannot deliver any write that the caller has given up on.
+    /// Returns how long to wait, after this server has lost its Raft leader, until no cancelled or timed-out write that was sent through it
+    /// can still reach the leader.
     fn delivery_time(&self, now: Instant) -> Duration {
         let seconds = self.server.features.get(DELIVERY_FEATURE).and_then(|&it| u32::try_from(it).ok());
         let covers_writes = self.unlimited_write_at.is_none_or(|at| at + PIN_TIME <= now);
@@ -115,12 +125,14 @@ impl Listed {
 }
 
 impl ServerList {
-    /// Returns true if the first server must stay first, because a write that the caller has given up on may still reach it.
+    /// Returns true if writes must keep going to the first server of this list, because a write that was cancelled or timed out may still
+    /// reach that server.
     pub(super) fn is_pinned(&self) -> bool {
         self.given_up.as_ref().zip(self.servers.first()).is_some_and(|(write, first)| write.server == first.id)
     }
 
-    /// Moves the writes away from a server: unpins it, and moves it to the end of the list if it is first.
+    /// Makes later writes go to another server than `id`: moves it to the end of the list if it is first, even if a cancelled write that
+    /// may still reach it would normally keep it there.
     pub(crate) fn leave(&mut self, id: ServerId, now: Instant) {
         self.given_up.take_if(|write| write.server == id);
         if let Some(listed) = self.by_id(id) {
@@ -129,10 +141,11 @@ impl ServerList {
         self.cycle(id);
     }
 
-    /// Moves the writes away from the first server if it has been cut off from its leader for long enough.
+    /// Writes go to the first server of the list. Makes another server first if that server has been cut off from its Raft leader for long
+    /// enough.
     ///
-    /// The server must have failed the writes that were waiting there for a leader. If it is pinned, the writes that it had already
-    /// forwarded must have expired too.
+    /// It is long enough once the server must have failed the writes that were waiting there for a leader. If the client has recently
+    /// cancelled a write there, the writes that the server had already forwarded must have expired too.
     pub(super) fn leave_cut_off_server(&mut self) {
         let Some(first) = self.servers.first().filter(|first| first.is_behind) else { return };
         match first.leader.leaderless_period() {
@@ -142,8 +155,10 @@ impl ServerList {
         }
     }
 
-    /// If the list keeps writes in order, rotates it so that the next working server is first. Call this after the first server has
-    /// changed.
+    /// If all writes go to this list's first server, rotates the list past servers whose circuit breaker is open or that are cut off from
+    /// their leader.
+    ///
+    /// Call this whenever a different server has become first.
     pub(super) fn skip_failing_servers(&mut self) {
         if self.keeps_write_order {
             let working = self.servers.iter().position(|listed| !listed.health.is_left_out() && !listed.is_behind);

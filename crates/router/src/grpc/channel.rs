@@ -137,7 +137,8 @@ impl Router {
     }
 }
 
-/// Like [`consul_grpc`](Router::consul_grpc), for servers that are dialled by name. A call tries each server once, without a backoff.
+/// Returns a gRPC channel to a datacenter's Consul servers, which the router dials by host name. A call tries each server once, without a
+/// backoff.
 pub fn named_grpc(router: &Router, datacenter: &str, options: GrpcOptions) -> GrpcChannel {
     let settings = Http2Settings {
         origin: Some(Arc::new(|server| origin_of(&server.name))),
@@ -166,8 +167,8 @@ impl GrpcChannel {
         let mut connect = ConnectByName::new(dialler);
         connect.dial_timeout = options.dial_timeout;
         let pool = PoolOptions { connect_timeout: options.dial_timeout, ..PoolOptions::default() };
-        // Use `Order::Consul`, which has no circuit breaker. This router's maintenance task is never started, so creating the channel needs
-        // no tokio runtime.
+        // Use `Order::Consul`, the way of choosing servers that has no circuit breaker, and so needs no background probes. `Router::run` is
+        // never started for this private router, so creating the channel needs no tokio runtime.
         let directory = Directory::new(ONE_SERVER, "", Order::Consul, 0);
         let policy = ServiceConfig::of_channel(options.retries).with_redial(options.redial);
         let router =
@@ -236,10 +237,10 @@ pub trait GrpcChannelExt {
     /// it at once, and the previous connection closes after its last call.
     fn set_server(&self, server: &str);
 
-    /// Returns a channel that shares the server and the connection of a channel from [`new`](GrpcChannel::new), but holds back its
-    /// attempts.
+    /// Returns a second channel on the connection of this single-server channel, whose calls wait while the client is switching servers.
     ///
-    /// Each attempt waits, for up to `wait_max`, until `in_use` shows that a server is selected and is not shedding load.
+    /// `in_use` holds `None` while the client has not selected a server, and otherwise that server's overload signal. Each attempt waits,
+    /// for up to `wait_max`, until there is a server that is not shedding load.
     fn gated(&self, options: &GrpcOptions, in_use: Receiver<Option<Overload>>, wait_max: Duration) -> Self;
 
     /// Waits until one of the servers is connected. Unlike [`connect`](GrpcChannel::connect), this keeps redialling until `limit` has

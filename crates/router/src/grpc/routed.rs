@@ -63,7 +63,8 @@ impl Gate {
         let given_up_at = Instant::now() + self.wait_max;
         let deadline = deadline.filter(|deadline| *deadline < given_up_at);
         let mut in_use = self.in_use.clone();
-        // Wait while the server sheds load, because the channel's owner is about to switch to another server.
+        // Also wait if the server is shedding load, because the code that selects the server, and publishes it in `in_use`, is about to
+        // switch to another one.
         let is_open = in_use.wait_for(|server| server.as_ref().is_some_and(|overload| !overload.is_shown()));
         match timeout_at(deadline.unwrap_or(given_up_at), is_open).await {
             Ok(Ok(_)) => Ok(()),

@@ -112,9 +112,10 @@ struct OpenStream {
     stream: ResponseReader,
     /// Parts of the response that were read from the stream, and that the caller has not got yet.
     read_ahead: VecDeque<Piece>,
-    /// Counts the data that the caller has got so far.
+    /// Tracks the response bytes that the caller has read so far, to tell whether they are no message, exactly one message, or more.
     delivered: MessageCount,
-    /// The peer [may be a proxy](unavailable_of_possible_proxy).
+    /// The peer may be a proxy such as Envoy, so an `UNAVAILABLE` status before the first message [does not
+    /// show](unavailable_of_possible_proxy) whether a handler has run.
     may_be_proxy: bool,
     /// This is a gRPC response whose headers had no `grpc-status`, so its trailers must have that status.
     awaits_status: bool,
@@ -195,7 +196,7 @@ impl AnswerBody {
                     Poll::Ready(Err(error)) if error.failure.is_of_connection() => {
                         return Poll::Ready(Err(Cause::Grpc(Fact::Lost, status(&error.failure, open.deadline))));
                     }
-                    // Nothing is lost by stopping here: the stream reports its end or its reset again when the caller polls the body.
+                    // Stop reading ahead. No result is lost: the stream reports its end or its reset again when the caller polls the body.
                     _ => break,
                 };
                 let expected = missing.unwrap_or_else(|| match data[..] {
@@ -355,8 +356,9 @@ pub(crate) fn take_not_run_mark(metadata: &mut HeaderMap) -> bool {
     fields::find(metadata, NOT_RUN_KEY).is_some() && metadata.remove(NOT_RUN_KEY).is_some()
 }
 
-/// Parses the gRPC status in headers or trailers, ignoring malformed status details. Use it for metadata from another library's connection,
-/// which has not been checked for them.
+/// Parses the gRPC status in headers or trailers, ignoring a malformed `grpc-status-details-bin`.
+///
+/// Use it for metadata from another library's connection. This library's connections have already removed such a header.
 pub fn status_in(metadata: &HeaderMap) -> Option<Status> {
     if !fields::has_malformed_details(metadata) {
         return Status::from_header_map(metadata);
@@ -418,7 +420,8 @@ pub(crate) fn status_of_page(http_status: StatusCode, headers: &HeaderMap) -> Op
     let mut headers = headers.clone();
     headers.remove(CONTENT_LENGTH);
     if let Some(status) = Status::from_header_map(&headers) {
-        // With HTTP 502 to 504, a proxy has lost its backend. Whatever gRPC status it adds, it cannot know whether a handler has run.
+        // With HTTP 502 to 504, a proxy has lost its backend, and cannot know whether a handler has run. So keep the proxy's gRPC status,
+        // but mark it as "may have run".
         return (is_of_gateway && status.code() != Code::Ok).then(|| with_outcome(status, true));
     }
     let code = match http_status.as_u16() {

@@ -135,7 +135,8 @@ impl Drop for Connection {
 }
 
 impl Shared {
-    /// See [`Connection::takes_calls`].
+    /// Returns true if new calls may use this connection: it has not closed or got a GOAWAY, and has not been unresponsive for long enough
+    /// to need a replacement.
     pub(crate) fn takes_calls(&self) -> bool {
         !self.is_over.load(Relaxed) && !self.liveness.needs_successor()
     }

@@ -101,8 +101,8 @@ impl Connections {
                 let is_responsive = state.usable().any(|it| it.shared.liveness.standing() == Standing::Responsive);
                 (began, dial, is_extra, is_responsive, !state.open.is_empty())
             };
-            // Report the wait for the dial only if no connection is responsive. A slow dial must not count against a server that responds
-            // on another connection.
+            // Tell the router that the attempt is waiting for a dial only if no connection is responsive. The router avoids a server whose
+            // dial is slow, which would be wrong for a server that responds on another connection.
             if !is_responsive {
                 progress.connecting(began)?;
             }
@@ -143,8 +143,9 @@ impl Connections {
         if let Some(connection) = of_writes.chain(state.usable()).find(has_room) {
             return Some(Arc::clone(connection));
         }
-        // All usable connections are full. Take the least busy, which queues the call until the server allows another stream. Below
-        // `connections_max`, the `?` on `failed_at` makes the call wait for a new connection, unless the latest dial has failed.
+        // All usable connections are full. Take the least busy, which queues the call until the server allows another stream. But below
+        // `connections_max`, prefer a new connection: unless the latest dial has failed, `state.failed_at?` returns `None` from this
+        // function, which tells the caller to wait for a dial.
         let least_busy = Arc::clone(state.usable().min_by_key(|connection| Arc::strong_count(connection))?);
         if state.usable().count() < self.settings.connections_max && state.failed_at? + EXTRA_DIAL_PAUSE <= now() {
             drop(self.shared_dial(state));

@@ -8,7 +8,7 @@ pub(crate) const TIMEOUT_KEY: HeaderName = HeaderName::from_static("grpc-timeout
 
 /// Largest number that `grpc-timeout` can hold, which gRPC limits to 8 digits.
 const DIGITS_MAX: u64 = 99_999_999;
-/// Maximum length of the header's value: 8 digits and the letter of the unit.
+/// Maximum length of a `grpc-timeout` header's value: 8 digits and the letter of the unit.
 const TEXT_BYTES_MAX: usize = 9;
 
 /// Returns the timeout in the `grpc-timeout` header, or `None` if that header is absent or invalid.

@@ -154,7 +154,8 @@ impl Watches {
 /// request to the [`HealthCall`] in the request's extensions.
 pub type HealthCaller = Arc<dyn Fn(Request<Body>) -> BoxFuture<'static, Result<Response<Body>, Status>> + Send + Sync>;
 
-/// An extension of a health watch's request, which sends that request on the connection that is being watched.
+/// A handle that sends a `grpc.health.v1.Health/Watch` request on the very connection whose health is being watched. It is stored in that
+/// request's `http::Extensions`.
 #[derive(Clone)]
 pub struct HealthCall {
     shared: Arc<Shared>,
@@ -200,8 +201,10 @@ struct Watcher {
 }
 
 impl Watcher {
-    /// Runs the watch, and restarts it whenever its stream ends, for example at a proxy's time limit. The last report stays valid until the
-    /// restart.
+    /// Runs the gRPC health `Watch` call, and restarts it whenever its stream ends, for example at a proxy's time limit.
+    ///
+    /// If the stream had reported a health status, that status stays in effect in between. A server that does not implement `Watch` counts
+    /// as serving, and is not asked again.
     async fn run(self) {
         let mut failures = 0_u32;
         loop {

@@ -9,7 +9,8 @@ use tonic::Code;
 pub struct Overload(Arc<Sender<bool>>);
 
 impl Overload {
-    /// Records the status with which a call has ended. `RESOURCE_EXHAUSTED` raises the signal.
+    /// Records the status with which a call has ended. `RESOURCE_EXHAUSTED` marks the server as overloaded, and wakes the tasks that wait
+    /// for that.
     pub(crate) fn ended_with(&self, code: Code) {
         if code == Code::ResourceExhausted {
             self.0.send_replace(true);
@@ -21,7 +22,8 @@ impl Overload {
         *self.0.borrow()
     }
 
-    /// Waits until the server has shed load.
+    /// Waits until the server has shown that it is overloaded, by ending a call with `RESOURCE_EXHAUSTED`. Returns at once if it already
+    /// has.
     pub async fn shown(&self) {
         // The wait cannot fail, because `self` keeps the sender alive.
         let _ = self.0.subscribe().wait_for(|is_shown| *is_shown).await;

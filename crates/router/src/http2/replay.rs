@@ -41,7 +41,8 @@ struct Source {
     messages: MessageCount,
     /// The body has returned `Pending` at least once, so the caller did not have the whole request ready.
     has_paused: bool,
-    /// The time at which the body ended, if it had returned `Pending` before. The server's latency is measured from then.
+    /// When the caller finished supplying the request body, if the upload had to wait for the caller at some point. The server's latency is
+    /// measured from then, so that it excludes that wait.
     ended_late: Option<Instant>,
     is_repeatable: bool,
     error: Option<Status>,
@@ -82,13 +83,14 @@ impl Replay {
 
     /// Returns the body for a new attempt, from its beginning.
     ///
-    /// The bodies of earlier attempts fail from then on, unless the caller's body has already ended, in which case attempts can send it
-    /// side by side.
+    /// If the caller is still supplying the body, only one attempt can read it, so the bodies of earlier attempts fail from then on. A body
+    /// that is completely buffered can be sent by several hedged attempts concurrently.
     pub(crate) fn attempt(&self) -> AttemptBody {
         let mut source = self.0.lock();
         source.turn += u32::from(!source.ended);
-        // The previous attempt's upload can run on for a moment after that attempt has failed, and may have overflowed the buffer. The
-        // start of the body is then gone, so give the new attempt a number that makes its body fail.
+        // The previous attempt's upload can run on for a moment after that attempt has failed, and may have overflowed the retry buffer.
+        // The start of the request is then gone, so the new attempt must fail. `u32::MAX` achieves that, because only the attempt whose
+        // `turn` equals `source.turn` may read the body.
         let turn = if source.settled { u32::MAX } else { source.turn };
         AttemptBody { turn, source: Arc::clone(&self.0), at: 0, timed: None }
     }
@@ -138,7 +140,8 @@ impl AttemptBody {
 
     /// Records that the server is reading this request, and so is unlikely to reject it.
     ///
-    /// Unless the call is idempotent, this shrinks the retry buffer's limit, so that a long upload does not keep a copy of itself.
+    /// Sent data is buffered so that a retry can resend it. Unless the call is idempotent, this lowers the limit of that buffer to
+    /// `REPLAY_BYTES_MAX`, so that a long upload does not keep a copy of itself.
     pub(crate) fn server_reads(&self) {
         let mut source = self.source.lock();
         if !source.is_repeatable {
@@ -148,8 +151,8 @@ impl AttemptBody {
 }
 
 impl Source {
-    /// Adds a new chunk to the retry buffer. If that exceeds the buffer's limit or the call is already committed, the buffer is freed
-    /// instead.
+    /// Buffers a chunk of the request, so that a retry can resend it. If the buffer would exceed its limit, or the call cannot be retried
+    /// any more (`settled`), the buffer is freed instead.
     fn keep(&mut self, piece: &Bytes) {
         self.bytes = self.bytes.saturating_add(piece.len());
         self.messages.count(piece);

@@ -22,8 +22,10 @@ const KEEPALIVE_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// The default of [`Http2Settings::keepalive_timeout`].
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(40);
-/// Limits the quick probes to a third-party gRPC server. Their interval doubles only up to this value, so a call causes at most three
-/// probes, after 250, 750 and 1,750 ms.
+/// Limits the liveness probes (`SETTINGS` frames) that are sent to a third-party gRPC server while a call waits for its response.
+///
+/// Their interval doubles only up to this value, so a call causes at most three probes, after 250, 750 and 1,750 ms, unless the user has
+/// turned the keepalive on.
 ///
 /// Their number must be small, because Tomcat closes a connection after about ten `SETTINGS` frames without data between them.
 const QUICK_PROBE_SILENCE_MAX: Duration = Duration::from_secs(1);
@@ -62,15 +64,17 @@ pub struct Http2Settings {
     pub keepalive_timeout: Duration,
     /// Probes a connection even while it has no calls, and keeps it open.
     pub keepalive_while_idle: bool,
-    /// Applies the keepalive to every server. Changing any of the other three `keepalive_` settings has the same effect.
+    /// Turns the keepalive on for every gRPC server. Changing `keepalive_interval`, `keepalive_timeout` or `keepalive_while_idle` has the
+    /// same effect.
     ///
-    /// By default, the keepalive applies only to `proconsul-rpc` servers. Any other server gets at most three probes after each call, and
-    /// its connection is never closed for silence.
+    /// By default, the keepalive applies only to `proconsul-rpc` servers. Any other server gets at most three liveness probes (`SETTINGS`
+    /// frames) after each call, and its connection is not closed if it fails to acknowledge them.
     pub keepalive_for_all_servers: bool,
     /// Makes calls avoid a `proconsul-rpc` server whose `grpc.health.v1` service reports `NOT_SERVING`, if there are several servers. This
     /// is on by default.
     pub watches_health: bool,
-    /// Extends `watches_health` to all other gRPC servers. A server whose health watch fails is then avoided too, as in gRFC A17.
+    /// Makes `watches_health` also check the `grpc.health.v1` status of servers that are not built with `proconsul-rpc`. Calls then also
+    /// avoid a server whose health `Watch` call fails, as in gRFC A17.
     pub watches_health_of_all_servers: bool,
     /// A function that sends the requests of health watches, so that it can add headers such as a token.
     pub(crate) health_caller: Option<HealthCaller>,
@@ -89,7 +93,8 @@ pub struct Http2Settings {
     pub(crate) default_keepalive_timeout: Duration,
     /// After a new call begins, the first keepalive probe is sent once the server has sent nothing for this long.
     pub(crate) first_probe: Duration,
-    /// The servers are Consul's, or are compatible with them. Such servers tolerate any number of probes and stream resets.
+    /// The servers are Consul's, or are compatible with them. Such servers tolerate any number of keepalive `SETTINGS` frames and stream
+    /// resets.
     pub(crate) is_consul_port: bool,
 }
 
@@ -125,8 +130,8 @@ impl Default for Http2Settings {
 impl Http2Settings {
     /// Returns the settings for Consul's servers.
     ///
-    /// They use one connection, on which each forwarded stream has separate backpressure. With these settings, `keepalive_timeout` includes
-    /// the quiet time before the probe.
+    /// They use one connection, on which each forwarded stream has separate backpressure. With these settings, `keepalive_timeout` is
+    /// counted from the last bytes that the server sent, and not from the keepalive probe.
     pub(crate) fn for_consul() -> Self {
         Self {
             connections_max: 1,
@@ -179,8 +184,10 @@ impl Http2Settings {
 
 /// The settings that only `proconsul-rpc` chooses.
 pub trait Http2SettingsExt {
-    /// Returns the default settings with another keepalive timeout. Unlike a change of `keepalive_timeout`, this does not turn the
-    /// keepalive on for servers other than `proconsul-rpc`'s.
+    /// Returns the default settings, with `timeout` as the default of `keepalive_timeout`.
+    ///
+    /// Setting that field directly would count as a user's request to use the keepalive with third-party gRPC servers too. This function
+    /// leaves the keepalive off for them.
     fn with_default_keepalive_timeout(timeout: Duration) -> Self;
 
     /// Sets the function that sends the gRPC health `Watch` requests, so that it can add headers such as a token.

@@ -12,8 +12,8 @@ use proconsul_trace::{
 pub struct InheritedBaggage(HeaderValue);
 
 impl InheritedBaggage {
-    /// Returns true if this header is the inherited baggage. The value is compared too, because a routing rule may have replaced the
-    /// header.
+    /// Returns true if this header is the W3C `baggage` header that was copied into the request from the current trace. The value is
+    /// compared too, because a routing rule may have replaced the header.
     pub(crate) fn is(&self, name: &HeaderName, value: &HeaderValue) -> bool {
         name == BAGGAGE_KEY && value == self.0
     }

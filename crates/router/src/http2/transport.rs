@@ -250,8 +250,8 @@ impl GrpcRequest {
         let fits = match head.extensions.get::<InheritedBaggage>() {
             None => fits_without(None, limit),
             baggage if server.settings.is_consul_port => fits_without(baggage, limit),
-            // Stay one byte below the limit with the baggage, because h2, and therefore tonic, also rejects a block of exactly the
-            // announced size.
+            // First try with the trace's `baggage` header, and then without it. With it, stay one byte below the limit, because h2, and
+            // therefore tonic, also rejects headers of exactly the announced size.
             baggage => fits_without(None, limit.saturating_sub(1)) || fits_without(baggage, limit),
         };
         if !fits {

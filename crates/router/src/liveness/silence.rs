@@ -33,12 +33,13 @@ pub(crate) enum Standing {
     Suspected(Duration),
     /// The connection counts as dead. The value is how long the server had sent nothing at that point.
     ///
-    /// [`SILENCE_TIMEOUT`] has passed both since an unanswered ping, and since the socket last accepted bytes into a full send buffer.
+    /// A ping has gone unanswered for at least [`SILENCE_TIMEOUT`]. For just as long, there has been no sign that the server is reading,
+    /// such as a full send buffer that accepts more bytes.
     Silent(Duration),
 }
 
 impl Standing {
-    /// Returns the length of the silence, unless the server is responsive.
+    /// Returns how long the server had sent nothing when it became suspected or was declared dead. Returns `None` if it is responsive.
     pub(crate) fn silence(self) -> Option<Duration> {
         match self {
             Self::Responsive => None,
@@ -92,7 +93,8 @@ pub(super) struct Silence {
     since: Instant,
     /// How long the server may send nothing before the next ping.
     allowed: Duration,
-    /// The value of `allowed` before new calls shortened it.
+    /// The ping interval (`allowed`) as it was before a new call reset it to its minimum. It is restored once the new calls have been
+    /// answered.
     allowed_before: Duration,
     /// When the unanswered ping was sent, if there is one.
     pinged: Option<Instant>,
@@ -140,7 +142,8 @@ impl Silence {
         }
     }
 
-    /// Restores the ping interval from before [`call_began`](Self::call_began), because all calls since then have been answered.
+    /// Restores the long ping interval that a new call had [reset to its minimum](Self::call_began), because all calls since then have been
+    /// answered.
     ///
     /// Otherwise each short call during a blocking query would cause a series of pings.
     pub(super) fn new_calls_answered(&mut self) {
@@ -188,7 +191,8 @@ impl Silence {
         }
     }
 
-    /// Returns true if the check `next` is too late for a call that begins at `now`, so that such a call must request an earlier check.
+    /// Returns true if the scheduled liveness check `next` would come after the first ping is due for a call that begins at `now`. Such a
+    /// call must request an earlier check.
     pub(super) fn is_late(&self, next: NextCheck, now: Instant) -> bool {
         self.pinged.is_none() && !matches!(next, NextCheck::At(due) if due <= now + self.timing.first_ping)
     }
@@ -200,8 +204,9 @@ impl Silence {
             return self.ping(now);
         }
         let suspected_at = pinged + self.ping_timeout();
-        // Opening a new connection is harmless if this connection is merely busy, so `successor_at` depends only on the ping. Declaring the
-        // server unresponsive is not harmless, so `silent_at` is postponed while the server keeps reading.
+        // `successor_at` is when new calls get a new connection. That is harmless if this connection is merely busy, so it depends only on
+        // the ping. `silent_at` is when this connection is declared dead. That is not harmless, so it is postponed while the server keeps
+        // reading.
         let successor_at = suspected_at.max(pinged + self.round_trip.timeout() + SILENCE_TIMEOUT);
         let last_read = drained.map_or(pinged, |drained| drained.max(pinged));
         let silent_at = successor_at.max(last_read + self.round_trip.timeout() + SILENCE_TIMEOUT);

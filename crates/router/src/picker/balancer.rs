@@ -137,9 +137,10 @@ pub(crate) fn latency_and_load<'a>(
     other.filter(|other| other.load.outdoes(in_turn.load, in_turn.now)).unwrap_or(in_turn)
 }
 
-/// Returns the server that is next in the round robin, unless a random server [is less busy](is_less_busy).
+/// Returns `in_turn`, the server that is next in the round robin, unless a randomly drawn server [is less busy](is_less_busy) than
+/// `in_turn`.
 ///
-/// As in gRFC A48, the random draw may return `in_turn` itself. So even the busiest server keeps some of its turns.
+/// As in gRFC A48, the random draw may return `in_turn` itself. So even the busiest server still gets some calls.
 pub(crate) fn least_request<'a>(
     in_turn: Candidate<'a>,
     servers: impl Iterator<Item = Candidate<'a>> + Clone,

@@ -39,8 +39,10 @@ pub(crate) struct Condition {
 pub(crate) enum Fitness {
     /// The server is healthy, and this call has not tried it.
     Fresh,
-    /// The server has refused connections, but may have restarted since. Dialling it costs the call one round trip, and does not count
-    /// against the call's attempt limit.
+    /// The server has refused connections, but may have restarted since.
+    ///
+    /// It ranks just below a healthy server, because finding out is cheap: a refused dial takes one round trip, and does not count against
+    /// the call's attempt limit.
     Refused,
     Tried,
     /// The server is an outlier, has the weight 0, or knows no Raft leader while another server knows one. See
@@ -85,8 +87,8 @@ impl Condition {
 impl Fitness {
     /// Returns true if the server is reachable and serving.
     ///
-    /// The choice of a split and of a priority depends only on this, so outlier detection moves calls only among the servers of one
-    /// priority.
+    /// The choice of a traffic split (such as a canary) and of a failover priority depends only on this. An outlier still counts as usable,
+    /// so outlier detection never causes a failover: it moves calls only among servers of the same priority.
     pub(crate) fn is_usable(self) -> bool {
         self < Self::Suspected && self != Self::Refused
     }

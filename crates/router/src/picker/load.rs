@@ -111,9 +111,9 @@ impl Load {
     /// Returns the latency that a new call can expect, in seconds. It includes the time that calls in flight have gone without a response,
     /// which reveals a slowdown before any of them returns.
     fn expected_seconds(&self, now: Instant) -> f64 {
-        // A single unanswered call proves nothing: it may be a long poll, or a stream whose headers come with its first message. Calls that
-        // began before the latest response do not count either. If they did, a server with two such streams would never get another call
-        // that could show it to be fast.
+        // Treat the server as stalled only if at least two unanswered calls have begun since its latest response. A single call may be a
+        // long poll, or a stream whose headers come with its first message. If older calls counted, a server with two such streams would
+        // never get another call that could show it to be fast.
         let is_unresponsive = self.begun_since.min(self.in_flight) > 1;
         let stall = Some(self.stall(now)).filter(|stall| is_unresponsive && *stall <= STALL_MAX).unwrap_or_default();
         self.latency_seconds(now).max(stall.as_secs_f64())
@@ -126,8 +126,8 @@ impl Load {
     /// which gives the load that it would have if each error took as long as a success. With nine errors in ten calls, one call in flight
     /// counts as ten. A server that returns only errors therefore gets only its own round-robin turns.
     pub(crate) fn outdoes(&self, other: &Self, now: Instant) -> bool {
-        // Taking another server's turn requires a recent success. A latency that is low only because it has decayed merely lets a server
-        // keep its own turn.
+        // Take a call away from `other` only if this server has had a recent success. Its latency estimate decays towards zero without
+        // samples, and such a low value does not show that it is fast. It only lets the server keep its normal round-robin share.
         let has_recent_sample = self.measured.is_some_and(|at| now.saturating_duration_since(at) <= LATENCY_MEMORY);
         if !has_recent_sample || self.stall(now) > STALL_MAX {
             return false;

@@ -1,4 +1,6 @@
-//! Stage 2 of the picker: divides the calls of one split among its priorities, which are its primary servers and its failover targets.
+//! Failover: divides calls between a service's primary servers and its failover targets, by how many servers of each are healthy.
+//!
+//! This is the second step in choosing a server, after the choice of a traffic split.
 //!
 //! Source: gRFC A56, and the priority levels of Envoy.
 use std::net::SocketAddr;
@@ -17,18 +19,20 @@ const OVERPROVISIONING_PERCENT: usize = 140;
 pub struct Priority<S = SocketAddr> {
     /// Each server with its weight, which is relative to the other servers of this priority. A server may also be in other priorities.
     pub servers: Vec<(S, u32)>,
-    /// See [`with_unhealthy`](Self::with_unhealthy).
+    /// Number of further servers that service discovery has omitted because their health checks fail. See
+    /// [`with_unhealthy`](Self::with_unhealthy).
     pub unhealthy: usize,
 }
 
 impl<S> Priority<S> {
-    /// Returns a priority of these servers, each with its weight.
+    /// Returns a failover priority level that consists of these servers, each with its load balancing weight.
     pub fn new(servers: impl IntoIterator<Item = (S, u32)>) -> Self {
         Self { servers: servers.into_iter().collect(), unhealthy: 0 }
     }
 
-    /// Sets the number of additional servers that service discovery has omitted because their health checks fail. They count as unusable,
-    /// which lowers this priority's share.
+    /// Sets the number of additional servers that service discovery has omitted because their health checks fail.
+    ///
+    /// They count as unusable, so more of the calls may fail over from this priority level to the next.
     #[must_use]
     pub fn with_unhealthy(self, unhealthy: usize) -> Self {
         Self { unhealthy, ..self }
@@ -52,7 +56,8 @@ pub(crate) fn choose(priorities: impl Iterator<Item = Capacity> + Clone, point: 
     ends.position(|end| place < end as u128)
 }
 
-/// Returns for each priority whether it gets calls.
+/// Returns for each failover priority level, in order, whether it gets any share of the calls, given how many servers of each level are
+/// usable.
 pub(crate) fn have_shares(priorities: impl Iterator<Item = Capacity> + Clone) -> impl Iterator<Item = bool> {
     ends_of_shares(priorities).scan(0, |start, end| Some(std::mem::replace(start, end) < end))
 }
@@ -60,8 +65,8 @@ pub(crate) fn have_shares(priorities: impl Iterator<Item = Capacity> + Clone) ->
 /// Returns the cumulative share of the calls, in percent, after each failover priority. The values are capped at 100.
 fn ends_of_shares(priorities: impl Iterator<Item = Capacity> + Clone) -> impl Iterator<Item = usize> + Clone {
     priorities.scan(0, |end, Capacity { usable, all }| {
-        // Round up to 1 % if any server is usable, so that integer division does not leave a large priority without calls. A priority still
-        // gets 0 % once the earlier priorities take 100 %, because of the cap below.
+        // A priority level with any usable server gets at least 1 % of the calls. Integer division would give 0 % to a level with, say, 1
+        // usable server in 1,000. A level still gets 0 % once the earlier levels take 100 %, because of the cap below.
         let percent = (OVERPROVISIONING_PERCENT * usable / all.max(1)).max(usable.min(1));
         *end = (*end + percent).min(100);
         Some(*end)

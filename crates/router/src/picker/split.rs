@@ -1,4 +1,5 @@
-//! Stage 1 of the picker: divides the calls among traffic splits, by weight alone.
+//! Divides a service's calls by weight among its traffic splits, such as 99 % to the stable servers and 1 % to a canary. This is the first
+//! step in choosing a server.
 //!
 //! Source: gRFC A28.
 use std::{net::SocketAddr, sync::Arc};
@@ -9,8 +10,9 @@ use crate::routes::{SplitGroup, SplitHeaders};
 /// A share of a service's calls, such as a canary, with the servers that get it.
 ///
 /// Only a split's weight decides how many calls it gets. Keys, load, faults, retries and hedged requests affect only the choice among the
-/// split's own servers. While none of those servers is reachable and serving, the other splits take over its calls. A split of weight 0
-/// gets only calls that are taken over in this way, and only if no other split can take them.
+/// split's own servers. While none of those servers is reachable and serving, the other splits take over its calls, unless
+/// [`keeping_share`](Self::keeping_share) prevents that. A split of weight 0 gets only calls that are taken over in this way, and only if
+/// no other split can take them.
 ///
 /// ```
 /// use proconsul_router::{Priority, Split};
@@ -22,21 +24,24 @@ use crate::routes::{SplitGroup, SplitHeaders};
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Split<S = SocketAddr> {
-    /// The split's share, relative to the weights of the other splits.
+    /// This traffic split's share of the service's calls, relative to the other splits. With the weights 99 and 1, a canary gets 1 % of the
+    /// calls.
     pub weight: u32,
     /// The split's servers in priority order: first the servers that normally get the calls, and then each failover target.
     pub priorities: Vec<Priority<S>>,
-    /// If set, the split never hands its calls to other splits, and fails them with this error while it has no servers. See
+    /// If set, this traffic split does not fail over to other splits, and its calls fail with this error while it has no servers. See
     /// [`keeping_share`](Self::keeping_share).
     pub error_when_empty: Option<Arc<str>>,
     /// The changes to the headers of the split's gRPC calls, for `proconsul-mesh`.
     pub(crate) headers: Option<Arc<SplitHeaders>>,
-    /// The route destination that the split belongs to, if the service has routing rules.
+    /// If the service has routing rules, the group of traffic splits that this split is in. A rule selects a group, and the weights divide
+    /// the calls within that group.
     pub(crate) group: Option<SplitGroup>,
 }
 
 impl<S> Split<S> {
-    /// Returns a split with these priorities, of which the first is preferred.
+    /// Returns a traffic split that gets a share of the calls in proportion to `weight`. `priorities` lists its primary servers first, and
+    /// then each set of failover servers.
     pub fn new(weight: u32, priorities: impl IntoIterator<Item = Priority<S>>) -> Self {
         Self {
             weight,
@@ -47,7 +52,8 @@ impl<S> Split<S> {
         }
     }
 
-    /// Prevents other splits from taking over this split's calls, even while it has no usable server, as in Envoy.
+    /// Turns off failover from this traffic split to the others: it keeps its share of the calls even while it has no usable server, as in
+    /// Envoy.
     ///
     /// While the split lists no server at all, its calls fail immediately with `error_when_empty`, without being sent.
     #[must_use]
@@ -55,7 +61,7 @@ impl<S> Split<S> {
         Self { error_when_empty: Some(error_when_empty.into()), ..self }
     }
 
-    /// Returns the same split with each server converted.
+    /// Returns a copy of this traffic split in which `convert` has been applied to each server. Weights and settings are unchanged.
     pub fn map<T>(&self, mut convert: impl FnMut(&S) -> T) -> Split<T> {
         let priorities = self.priorities.iter().map(|Priority { servers, unhealthy }| Priority {
             servers: servers.iter().map(|(server, weight)| (convert(server), *weight)).collect(),
@@ -71,9 +77,10 @@ impl<S> Split<S> {
     }
 }
 
-/// The routes and header changes of a [`Split`], for `proconsul-mesh`.
+/// Lets `proconsul-mesh` attach a service mesh's routing rules and HTTP header changes to a traffic [`Split`].
 pub trait SplitExt {
-    /// Sets the changes to the headers of the split's calls, and the destination that it belongs to.
+    /// Sets the header changes for the calls that this traffic split gets, and its `group`: the set of splits to which a routing rule sends
+    /// its matching calls.
     #[must_use]
     fn with_routing(self, headers: Option<Arc<SplitHeaders>>, group: Option<SplitGroup>) -> Self;
 
@@ -98,7 +105,8 @@ impl<S> SplitExt for Split<S> {
     }
 }
 
-/// Whether a split can take a call. The variants are ordered from best to worst.
+/// Whether a traffic split (a set of servers with a weighted share of the calls) has a server that can take a call. The variants are
+/// ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Readiness {
     /// At least one server is reachable and serving. That server's faults and load do not matter here.
@@ -108,7 +116,9 @@ pub(crate) enum Readiness {
     Empty,
 }
 
-/// Returns the index of the split that is next in the weighted round robin, among the splits with the best readiness. Splits of weight 0
+/// Chooses the traffic split for a call, and returns its index.
+///
+/// The splits with a usable server, or else the least unhealthy splits, take turns by weighted round robin. Among them, splits of weight 0
 /// come last.
 pub(crate) fn choose(splits: impl Iterator<Item = (RoundRobinState, Readiness)>) -> Option<usize> {
     let ranks = splits.map(|(turn, readiness)| (readiness, turn.weight == 0, turn.due));

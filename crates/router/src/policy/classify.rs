@@ -30,7 +30,8 @@ const FIRST_PAUSE_DIVISOR: u32 = 16;
 pub(crate) struct Classification {
     /// Whether the call may have run. A policy that knows Consul's error texts can sometimes rule that out where the transport cannot.
     pub(crate) fact: Fact,
-    /// The next step that may help. A remedy never makes a write run twice, because the retry logic checks `fact` first.
+    /// Whether and where to retry the call. This never makes a write run twice, because the retry logic first checks whether the call may
+    /// already have run (the field `fact`).
     pub(crate) remedy: Remedy,
     /// What the failure says about the server.
     pub(crate) server: ServerEffect,
@@ -53,14 +54,17 @@ pub(crate) struct Classification {
 
     /// Time for which the call is retried.
     pub(crate) hold: Duration,
-    /// The call is a blocking query that is retried until its own timeout, if that is later than the end of `hold`.
+    /// The call is a blocking query that is retried until its own timeout, if that is later than the end of the usual retry period
+    /// (`hold`).
     pub(crate) holds_query: bool,
-    /// `hold` is measured from the start of the failed attempt, and not from its end.
+    /// The period for which the call is retried (`hold`) is measured from the start of the failed attempt, and not from its end.
     pub(crate) counts_first_attempt: bool,
     /// The backoff between rounds of attempts.
     pub(crate) backoff: Backoff,
-    /// If the last backoff would end after `hold`, it is shortened, so that a server which recovers late still gets the call. If this is
-    /// false, the call fails without that last backoff.
+    /// If the last backoff would outlast the period for which the call is retried (`hold`), it is shortened, so that a server which
+    /// recovers late still gets the call.
+    ///
+    /// If this is false, the call fails without that last backoff.
     pub(crate) shortens_last_pause: bool,
 }
 
@@ -75,7 +79,7 @@ pub(crate) enum Remedy {
     DialOtherServer,
     /// Retry at once at an untried server. If there is none, return the error.
     OtherServerOrReport,
-    /// Like `OtherServerOrReport`, but the untried server must be healthy, so that the retry does not have to wait.
+    /// Retry at once at an untried server that is healthy, so that the retry does not have to wait. If there is none, return the error.
     HealthyServerOrReport,
     /// Back off before the retry, because no other server would do better at the moment.
     Pause,
@@ -108,17 +112,19 @@ pub(crate) enum ServerEffect {
     Responded,
     /// The server has responded with an error, and the next calls try another server first.
     LosesPlace,
-    /// The server has said that it cannot serve calls at present. As with `LosesPlace`, the next calls try another server first.
+    /// The server has said that it cannot serve calls at present. The next calls try another server first.
     CannotServe,
-    /// The server has said that it has no Raft leader. As with `LosesPlace`, the next calls try another server first.
+    /// The server has said that it has no Raft leader. The next calls try another server first.
     LacksLeader,
     /// The connection to the server cannot take any more streams.
     Full,
     /// The call has timed out. That alone does not count against the server: pings on the connection show whether the server is dead.
     Late,
-    /// The call has timed out, and the next calls try another server first, unless the connection has stopped answering pings.
+    /// The call has timed out. If the server still answers pings, it moves to the end of the server list, so that the next calls try
+    /// another server first.
     ///
-    /// A silent server is instead avoided only while it is silent, so that callers return to it afterwards.
+    /// If it does not answer pings, it keeps its position and is avoided only until it responds again, so that callers return to it
+    /// afterwards.
     LateAndLosesPlace,
     /// The server has not responded, which counts towards opening its circuit breaker.
     NoResponse,
@@ -127,7 +133,8 @@ pub(crate) enum ServerEffect {
 }
 
 impl ServerEffect {
-    /// Returns the effect that follows from the kind of failure alone, without interpreting any error text.
+    /// Returns what a failed call says about its server's health, judging by the kind of failure alone, without interpreting any error
+    /// text.
     pub(crate) fn of(cause: &Cause) -> Self {
         match cause {
             _ if cause.fact().is_response() => Self::Responded,
@@ -155,7 +162,8 @@ impl CallPlan<'_> {
         let caller = self.policy.caller;
         let (fact, remedy) = (caller.fact(cause), caller.remedy(cause));
         let is_rejection = caller.is_consuls() && cause.is_rejection();
-        // A follower that refuses a call is working as it should, so its refusal counts neither against it nor against the call.
+        // A "not the leader" error (`FindLeader`) is normal for a Raft follower. So it is not treated as a rejection, which would count
+        // against the server's health and towards the call's limit of rejections.
         let is_refusal = fact == Fact::Refused && remedy != Remedy::FindLeader || is_rejection;
         let is_paced = is_refusal || caller.is_consuls() && cause.is_lost_elsewhere();
         let has_consuls_pauses = is_paced && caller.is_consuls() && caller != Caller::Follower;
@@ -201,13 +209,14 @@ impl CallPlan<'_> {
 
     fn hold_after(&self, cause: &Cause) -> Duration {
         let is_query = self.waits && self.timeout.is_some();
-        // Consul retries reads and a few particular writes after a closed connection, so these calls keep the full time for retries.
+        // Consul retries reads, and a few particular writes, after a closed connection. So those calls are retried for the full
+        // `self.hold`, which is shortened below for an agent's other writes.
         let counts_as_read = self.is_repeatable() || self.persistence != Persistence::Hold;
         match self.policy.caller {
             Caller::Agent if !is_query && cause.has_lost_leader() => Duration::ZERO,
             Caller::Agent if !is_query && cause.is_closed() && !counts_as_read => self.hold.min(CLOSED_WRITE_HOLD),
-            // Consul checks the hold time before each backoff and not after it, so its last attempt comes somewhat after the hold time.
-            // Retrying for 1.5 times the hold time lasts longer than two out of three such calls in Consul.
+            // Consul retries for `rpc_hold_timeout` (`self.hold`), but checks that limit before each backoff and not after it, so its last
+            // attempt comes somewhat later. With 1.5 times the limit, a call here outlasts Consul's retries in two cases out of three.
             Caller::Agent | Caller::Follower => self.hold.saturating_add(self.hold / 2),
             _ => self.hold,
         }
@@ -220,12 +229,13 @@ impl CallPlan<'_> {
     }
 }
 
-/// These methods compute the last three columns of the table in `failures.md`.
+/// How each kind of client interprets a failed attempt: whether the call may have run, how to retry it, and what it says about the server.
+/// `failures.md`, beside this file, tabulates the results.
 impl Caller {
     /// Returns whether the call may have run, taking Consul's error texts into account.
     ///
-    /// Where a text is to prove that the call was not applied, a mere substring is not enough, because other errors quote names that a user
-    /// chose.
+    /// Some texts, such as `No cluster leader`, prove that the call was not applied. It is not enough that an error merely contains such a
+    /// text, because other errors quote names that a user chose.
     fn fact(self, cause: &Cause) -> Fact {
         let is_proven_unapplied = match self {
             Self::Service => false,
@@ -247,7 +257,8 @@ impl Caller {
     }
 
     fn remedy(self, cause: &Cause) -> Remedy {
-        // Ask for the advice for a read even if the call is a write. Whether a retry is safe is checked separately, by `fact`.
+        // Work out how a read would be retried, even if the call is a write. Whether it is safe to retry a write is checked separately,
+        // from `Caller::fact`, which says whether the call may have run.
         let advice = || Remedy::from(cause.advice(Operation::Read));
         let by_transport = || match cause.fact() {
             // A server that rejects a call is running, so there is no outage that a backoff could wait out.
@@ -262,13 +273,14 @@ impl Caller {
             #[cfg(feature = "grpc")]
             (Self::Channel(config), _) => config.remedy(cause),
             (Self::Follower, Cause::NoRoute(_)) => Remedy::AwaitLeader,
-            // For Consul's other callers, having no server is an error that their peers expect at once.
+            // Any other client of Consul fails at once if it has no server to call. Whoever sent it the request expects that error without
+            // a delay.
             (_, Cause::NoRoute(_)) => Remedy::Report,
             // A retry is useless: every server would forward the call to the same rate-limited leader, and a follower has already retried
             // it.
             (Self::Agent, _) if cause.has_text(&WireText::RATE_LIMITED_AT_LEADER) => Remedy::Report,
-            // This error tells the client to try another server. A follower can forward only to its one leader, so it returns the error and
-            // lets the original caller retry.
+            // Consul's rate-limit error tells the client to try another server. A follower can forward only to its one leader, so it
+            // returns the error and lets the original caller retry.
             (Self::Follower, _) if cause.has_text(&WireText::RATE_LIMITED) => Remedy::Report,
             (Self::Agent, _) if cause.has_lost_leader() => Remedy::OtherServer,
             _ if self.is_program() && (cause.is_not_connected() || cause.is_of_leadership_transfer()) => Remedy::Pause,
@@ -286,10 +298,10 @@ impl Caller {
         }
     }
 
-    /// Returns what the failure says about the server.
+    /// Returns what a failure says about the server's health, and whether the next calls should try another server first.
     ///
-    /// Consul's agents and servers switch to the next server after nearly every error, because even `ACL not found` can come from a server
-    /// whose state is outdated.
+    /// For callers of Consul, nearly every error response gives a result that switches servers, such as `LosesPlace`. Consul's agents and
+    /// servers switch like that, because even `ACL not found` can come from a server whose state is outdated.
     fn effect_on_server(self, cause: &Cause) -> ServerEffect {
         match ServerEffect::of(cause) {
             effect if !self.is_consuls() => effect,
@@ -305,17 +317,20 @@ impl Caller {
 
     fn counts_first_attempt(self, cause: &Cause) -> bool {
         match (self, cause) {
-            // A follower retries in order to outlast an election. The election begins only when the leader is lost, so the time that the
-            // call had already spent at that leader does not count.
+            // A follower retries a forwarded call in order to outlast an election. The election begins only when the leader is lost, so the
+            // time that the call had already spent at that leader is not deducted from its retry period.
             (Self::Follower, _) => false,
             (Self::Service, _) if cause.is_not_leader() => false,
-            // The time of a dial that hangs does not count, because a dial's own timeout may be longer than the hold time. This also
-            // matches Consul, whose callers wait on their old connection to a paused server for as long as two such dials take.
+            // The time of a dial that hangs is not deducted from the call's retry period, because the dial's timeout may be longer than
+            // that whole period. This also matches Consul, whose callers wait on their old connection to a paused server for as long as two
+            // dial timeouts.
             (_, Cause::Dial(_)) => self.is_consuls() && cause.is_refused() && !cause.is_closed(),
-            // In Consul's agent, the time that a call has spent on a stalled connection counts towards its hold time.
+            // In Consul's agent, the time that a call has spent on a stalled connection is deducted from the period for which the call is
+            // retried.
             (Self::Agent, _) if cause.is_closed() => true,
             (_, Cause::Frozen(_)) => true,
-            // Unless the connection was lost, the failed attempt was itself spent waiting for a server or a leader, so its time counts.
+            // Unless the connection was lost, the failed attempt was itself spent waiting for a server or a leader, so its time is deducted
+            // from the period for which the call is retried.
             _ => cause.fact() != Fact::Lost,
         }
     }

@@ -1,5 +1,6 @@
-//! The rules of one call. They are derived here, once for each call, from the policy and the request. The retry and routing code reads only
-//! these rules, and never the kind of caller.
+//! Derives one call's timeouts and its rules for retries, hedging and dialling, from the request and from the kind of client that makes it.
+//!
+//! The retry and routing code reads only these rules, and never the kind of client.
 use std::time::Duration;
 
 use super::{
@@ -19,7 +20,7 @@ const WATCH_REFUSALS_MAX: u32 = 3;
 
 const NO_PAUSE: Backoff = Backoff { first: Duration::ZERO, most: Duration::ZERO };
 
-/// The kind of a call, its limits, and its rules for retries and hedging. The call's driver owns the plan, which never changes.
+/// The kind of a call, its limits, and its rules for retries and hedging. The call's retry loop owns this plan, which never changes.
 #[derive(Debug)]
 pub(crate) struct CallPlan<'p> {
     pub(super) policy: &'p Policy,
@@ -37,7 +38,7 @@ pub(crate) struct CallPlan<'p> {
     pub(crate) send_within: Option<Duration>,
     /// The hold time: for how long a failing call is retried.
     pub(crate) hold: Duration,
-    /// The backoff between rounds of attempts.
+    /// The backoff after the call has tried the available servers without success, before it tries them again.
     pub(crate) backoff: Backoff,
     /// The user's retry policy, which lists the retryable statuses.
     pub(crate) retry: Option<&'p RetryPolicy>,
@@ -62,10 +63,10 @@ pub(crate) struct CallPlan<'p> {
 }
 
 impl<'p> CallPlan<'p> {
-    /// Derives the rules of a call.
+    /// Derives a call's time limits and its rules for retries, hedging and dialling.
     ///
-    /// `hold` is the time for which a failing call is retried, and `backoff` the pause between rounds of attempts. `route_timeout` is the
-    /// request timeout of the route that the call matches.
+    /// `hold` is the time for which a failing call is retried, and `backoff` the pause before it tries the same servers again.
+    /// `route_timeout` is the request timeout of the routing rule that the call matches.
     pub(crate) fn new(
         policy: &'p Policy,
         request: &RpcRequest<'p>,
@@ -75,7 +76,8 @@ impl<'p> CallPlan<'p> {
     ) -> Self {
         let (caller, waits, retry) = (policy.caller, request.waits, request.options.retry);
         let is_service = caller == Caller::Service;
-        // A watch on a user's service must survive any number of failures, so the limits of gRFC A6 do not apply to it.
+        // gRPC's retry limits (gRFC A6) apply to calls to a user's service, except long polls (`waits`), which must survive any number of
+        // failures.
         let follows_a6 = is_service && !waits;
         let persistence = if request.to.is_choice() { request.options.persistence } else { Persistence::Once };
         let (kind, query) = (caller.kind_of(request), caller.query_of(request));
@@ -95,7 +97,8 @@ impl<'p> CallPlan<'p> {
             attempts_max: retry.map_or(if follows_a6 { DEFAULT_ATTEMPTS } else { u32::MAX }, |it| it.max_attempts),
             runs_max: request.runs_max,
             refusals_max: match caller {
-                // Such a call needs no limit on rejections, because `attempts_max` counts them.
+                // A call under gRPC's retry rules (gRFC A6) needs no separate limit on how many servers may reject it, because rejected
+                // attempts count towards `attempts_max`.
                 _ if follows_a6 => u32::MAX,
                 _ if caller.is_consuls() => CONSUL_REFUSALS_MAX,
                 _ => WATCH_REFUSALS_MAX,
@@ -110,16 +113,16 @@ impl<'p> CallPlan<'p> {
             failover: match persistence {
                 Persistence::Once => Failover::Off,
                 _ if !hold.is_zero() => Failover::Hedging,
-                // This call neither waits nor retries. Unless its unsent attempt may move, it would fail at an unreachable server although
-                // a healthy server is available.
+                // This call is not retried, and does not wait for a connection. So let it switch servers as long as its request has not
+                // been sent. Otherwise it would fail at an unreachable server although a healthy server is available.
                 _ if wait_for_ready == WaitForReady::Off => Failover::WhileUnsent,
                 _ => Failover::Off,
             },
             commit: if follows_a6 { Commit::FirstFatalStatus } else { Commit::OldestAttempt },
             throttling: match caller {
                 _ if follows_a6 => Throttling::FailedRetries,
-                // Consul's agent has no retry budget. If rejected calls needed tokens, they could fail although a rate-limited server has
-                // capacity again.
+                // Consul's agent has no retry budget. If retries of rate-limited calls were charged to this router's budget, they could
+                // exhaust it and fail although the server has capacity again.
                 Caller::Agent => Throttling::ExceptRefusals,
                 _ => Throttling::AllRetries,
             },
@@ -138,8 +141,8 @@ impl<'p> CallPlan<'p> {
             },
             evidence: match kind {
                 _ if !is_service => Evidence::ResponseHead,
-                // Probes and watches are cancelled for reasons unrelated to their server, so dropping one must not count against that
-                // server.
+                // The router's own pings and checks, and long polls (`waits`), are cancelled for reasons unrelated to their server. So
+                // dropping one must not count against that server in outlier detection.
                 CallKind::Probe => Evidence::FinalStatus,
                 _ if waits => Evidence::FinalStatus,
                 _ => Evidence::FinalStatusOrDrop,
@@ -202,7 +205,8 @@ fn time_limits(request: &RpcRequest<'_>, route_timeout: Option<Duration>) -> (Op
     let Some(of_route) = route_timeout else { return (timeout, send_within) };
     let shortened = |limit: Option<Duration>| Some(limit.map_or(of_route, |limit| limit.min(of_route)));
     match request.head() {
-        // The transport applies the route's timeout once the request is sent.
+        // For HTTP, the routing rule's timeout here limits only the time until the request is sent. The HTTP client code then applies it
+        // again to the wait for the response.
         #[cfg(feature = "grpc")]
         RequestHead::Http(_) => (timeout, shortened(send_within)),
         RequestHead::NetRpc { .. } if request.to.is_choice() && !request.waits => (shortened(timeout), send_within),
@@ -221,8 +225,10 @@ impl Caller {
         }
     }
 
-    /// Returns the query's identity if its replies must be checked for an index that goes backwards. That can happen only to a read for
-    /// which the router chooses among Consul's servers.
+    /// Returns a key that identifies repetitions of the same query, if the router must check that the Raft index of its replies does not go
+    /// backwards.
+    ///
+    /// That can happen only to a read for which the router chooses among Consul's servers.
     fn query_of(self, request: &RpcRequest<'_>) -> Option<Query> {
         let body = request.content.encoded();
         let is_compared = self != Self::Service && request.is_repeatable && request.to.is_choice() && !body.is_empty();

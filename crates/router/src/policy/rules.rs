@@ -1,4 +1,5 @@
-//! The possible values of each rule in a call's [plan](super::CallPlan). The terms follow gRFC A6 wherever it defines one.
+//! The enums that describe how a call is retried, hedged, dialled and balanced. A call's [`CallPlan`](super::CallPlan) holds one value of
+//! each. The terms follow gRFC A6 wherever it defines one.
 
 /// The kind of a call, which decides whether it may be retried, hedged or moved to another server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,9 +31,10 @@ pub(crate) enum Retries {
 /// variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Failover {
-    /// The call stays with that server.
+    /// The call does not fail over: it stays with its chosen server even if that server seems unresponsive.
     Off,
-    /// An attempt that has not sent its request yet moves to a healthy server, unless it is an ordered write.
+    /// An attempt that has not sent its request yet moves to a healthy server, unless it is a write that must not overtake the client's
+    /// earlier writes.
     WhileUnsent,
     /// In addition, an idempotent call whose request was already sent gets a hedged request at another server.
     Hedging,
@@ -41,24 +43,26 @@ pub(crate) enum Failover {
 /// Decides which handler's error ends a hedged call while other attempts are still in flight. A successful reply always ends the call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Commit {
-    /// The first fatal status ends the call, whichever attempt gets it. Such a call has few attempts, so its last hedged request does not
-    /// go to a server that seems unresponsive.
+    /// The first non-retryable status ends the hedged call, whichever attempt gets it, as in gRFC A6.
+    ///
+    /// A call under this rule has only a few attempts, so it does not spend the last one on a server that seems unresponsive.
     FirstFatalStatus,
     /// Only an error of the oldest attempt in flight ends the call, because the caller would have got that error without hedging too.
     ///
-    /// This is for calls to Consul and for watches. The server of a hedged request may have outdated state, and unlike a reply, an error
-    /// carries no index that would reveal this.
+    /// This is for calls to Consul and for long polls. The server of a hedged request may have outdated state. A successful reply would
+    /// reveal that by its low Raft index, but an error has no index.
     OldestAttempt,
 }
 
 /// Decides which retries are charged to the retry budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Throttling {
-    /// Only retries that fail. A successful retry gets its token back.
+    /// Only retries that fail use up the retry budget. A successful retry gets its token back.
     FailedRetries,
-    /// Every retry that adds to the servers' load.
+    /// Every retry that adds to the servers' load is charged to the retry budget, even if it succeeds.
     AllRetries,
-    /// Like `AllRetries`, but the retry of a rejected call is free after a backoff, because the backoff already limits the load.
+    /// Retries are charged to the retry budget even if they succeed. But retrying a rejected call after a backoff is not charged, because
+    /// the backoff already limits the load.
     ExceptRefusals,
 }
 
@@ -69,11 +73,13 @@ pub(crate) enum WaitForReady {
     Off,
     /// The call waits for a connection until its time for retries (the hold time) is over.
     On,
-    /// Like `On`, but the call fails once all dials have failed in a traffic split that [keeps its share](crate::Split::keeping_share) of
-    /// calls.
+    /// The call waits for a connection until its time for retries is over. But it fails early once all dials have failed in a traffic split
+    /// that [does not fail over](crate::Split::keeping_share) to other splits.
     UnlessSplitFails,
-    /// Like `On`, but if some server is unresponsive rather than refusing connections, the call waits for that server. Meanwhile it redials
-    /// the servers that refuse connections only rarely.
+    /// The call waits for a connection until its time for retries is over.
+    ///
+    /// If some server hangs, rather than refusing connections, the call waits for it to respond again, and meanwhile only rarely redials
+    /// the servers that refuse connections.
     AtSilentServer,
 }
 
@@ -86,8 +92,8 @@ pub(crate) enum Dialling {
     ByAttempt,
     /// Each attempt dials the only server of its channel.
     ///
-    /// Adding a server to the router does not cut the call's backoff short. The call never marks its server as unresponsive, and is not
-    /// counted in the metrics by server.
+    /// No other server could take the call, so its backoff is not cut short when the router's list of servers changes. The call never marks
+    /// its server as unresponsive, and is not counted in the metrics by server.
     OneServer,
     /// Each attempt dials the peer that the caller has named.
     ///
@@ -96,29 +102,33 @@ pub(crate) enum Dialling {
     GivenPeer,
 }
 
-/// How firmly a call is tied to one server.
+/// Whether a call is load balanced or goes to the same server as earlier calls, and whether it keeps waiting for a slow dial to that
+/// server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Affinity {
     /// The balancer chooses for each call.
     None,
     /// Successive calls go to the same server under every balancing policy, unless that server seems unresponsive.
     Sticky,
-    /// A blocking query that goes to the same server as earlier sticky calls.
+    /// A blocking query that is not load balanced, but goes to the same server as the client's earlier queries.
     ///
-    /// It starts at its usual server even if that server seems unresponsive, because a long wait would tie it to any other server at which
-    /// it started. If the dial is slow, the dial continues while a hedged request tries another server.
+    /// It starts there even if that server seems unresponsive, because it would stay for minutes at any substitute at which it started. If
+    /// the dial is slow, the dial continues while a hedged request tries another server.
     StickyWatch,
-    /// A load-balanced connection. If its dial is slow, that dial continues while the next server is dialled.
+    /// A request for a raw connection, which is load balanced but does not abandon its chosen server: a slow dial continues while the next
+    /// server is dialled too.
     KeepsDial,
 }
 
 /// What outlier detection learns from a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Evidence {
-    /// Only the head of the response counts. The call's tracing span also ends there.
+    /// Outlier detection judges the server only by the response's headers, and ignores how a stream ends. The call's tracing span also ends
+    /// at the headers.
     ResponseHead,
-    /// The call's final status counts.
+    /// Outlier detection judges the server by the call's final status.
     FinalStatus,
-    /// The final status counts. If the caller drops the call before any response, that counts against the server too.
+    /// Outlier detection judges the server by the call's final status. If the caller drops the call before any response, that counts
+    /// against the server too.
     FinalStatusOrDrop,
 }

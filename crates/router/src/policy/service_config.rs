@@ -1,4 +1,5 @@
-//! The retry rules of each gRPC method under each policy.
+//! Decides how each gRPC method is retried, depending on the kind of client: a client of a user's service, a caller of Consul's servers, or
+//! a channel to one server.
 //!
 //! This includes the gRPC service config of Consul's agents, which [`GrpcOptions::retries`](crate::grpc::GrpcOptions::retries) turns on.
 //! This module does no I/O.
@@ -62,7 +63,7 @@ pub(crate) struct ServiceConfig {
     skips_lasting_errors: bool,
 }
 
-/// The rules for calls of one gRPC method under one policy.
+/// How a particular client retries and routes its calls of one gRPC method.
 #[derive(Clone, Copy)]
 pub(crate) struct GrpcMethod {
     pub(crate) policy: Policy,
@@ -104,13 +105,14 @@ impl Policy {
         self.caller != Caller::Service
     }
 
-    /// Returns the timeout of a request that only establishes a connection. A channel to a single server needs none, because it makes one
-    /// dial, and the dial has a timeout.
+    /// Returns the timeout for connecting ahead of any call, as `GrpcChannel::connect` does. It is `usual`, except that a channel to a
+    /// single server needs none: it makes one dial, and the dial has a timeout.
     pub(crate) fn connect_timeout(self, usual: Option<Duration>) -> Option<Duration> {
         usual.filter(|_| !self.caller.is_channel())
     }
 
-    /// Returns the error text that Consul's peers expect when a gRPC call finds no server, or `None` if the caller is not one of Consul's.
+    /// Returns the error text that Consul uses when a gRPC call finds no server. Returns `None` for a client of a user's service and for a
+    /// channel to one server, which do not use Consul's texts.
     pub(crate) fn text_without_server(self, reason: NoRoute) -> Option<WireText> {
         self.caller
             .is_consuls()
@@ -119,7 +121,7 @@ impl Policy {
 }
 
 impl ServiceConfig {
-    /// Returns the policy of a channel to one server.
+    /// Returns the router `Policy` for a gRPC channel to a single server. `retries` turns on the retries of Consul's gRPC service config.
     pub(crate) fn of_channel(retries: bool) -> Policy {
         let config = Self { retries, is_listed: false, is_declared: false, skips_lasting_errors: false };
         Policy::of(Caller::Channel(config))
@@ -148,7 +150,8 @@ impl ServiceConfig {
     }
 }
 
-/// Returns the delay of [`Remedy::ServiceConfig`] after `made` attempts, or `None` if the call has used all its attempts.
+/// Returns how long to wait before retrying a call under Consul's gRPC service config, after `made` attempts. Returns `None` if the call
+/// has used all its attempts.
 ///
 /// The delay is `fixed` if that is given. Otherwise `random` chooses a time below the bound from [`ATTEMPT_PAUSES`].
 pub(crate) fn pause_after_attempts(fixed: Option<Duration>, made: u32, random: u64) -> Option<Duration> {

@@ -59,8 +59,8 @@ pub struct SessionRequest<'a> {
     pub(crate) content: Content<'a>,
     pub(crate) is_repeatable: bool,
     pub(crate) time_left: Option<Duration>,
-    /// The slot in which the session stores a handle to the queued request, so that the attempt can withdraw the request while it is
-    /// unsent.
+    /// Where the connection stores a handle to this request when it queues the request. Through that handle, the router can take the
+    /// request back as long as none of it has been sent.
     pub(crate) queued: Option<&'a QueuedRequest>,
 }
 

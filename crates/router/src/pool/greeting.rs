@@ -15,7 +15,7 @@ use crate::{Cause, ErrorChain, Peer, liveness::SILENCE};
 
 /// Checks the health of a service's server before a new session takes calls, like gRPC's client-side health checking (gRFC A17).
 pub(crate) trait HealthCheck: Send + Sync {
-    /// Returns false if the check can be skipped, because the server would get the calls whatever its health.
+    /// Returns false if the health check can be skipped, because the client has no other server to which it could send its calls.
     fn is_needed(&self, server: &Peer) -> bool;
 
     /// Receives the result of the `Status.Ping` call that serves as the health check.
@@ -37,8 +37,8 @@ impl Inner {
             responded = &mut responding => responded?,
             () = &mut checking => responding.await?,
         }
-        // `Status.Ping` may be a slow handler that the user wrote, so wait only briefly for it. A server that has not reported its health
-        // in time counts as serving, as it does on gRPC.
+        // The health check is a call of `Status.Ping`, which a user may have implemented with a slow handler. So wait only briefly for its
+        // reply. Without a reply in time, the server counts as serving, as it does on gRPC.
         let _ = timeout(SILENCE + began.elapsed() * 2, checking).await;
         Ok(())
     }

@@ -24,7 +24,8 @@ pub const DATACENTER_CALLS_MAX: usize = 65_536;
 /// evicts an idle session, or else is rejected.
 pub const DATACENTER_CONNECTIONS_MAX: usize = 128;
 
-/// Maximum number of raw connections to one datacenter from [`Router::open`](crate::Router::open). Further connections are rejected.
+/// Maximum number of dedicated connections to one datacenter from [`Router::open`](crate::Router::open), such as for snapshots. Further
+/// connections are rejected.
 ///
 /// They do not count towards [`DATACENTER_CONNECTIONS_MAX`], so they never keep calls from getting a session.
 pub const DATACENTER_OPENED_MAX: usize = 128;

@@ -73,5 +73,5 @@ pub(crate) trait Progress: Sync {
     fn uploading(&self) {}
 }
 
-/// The callbacks for a dial that belongs to no attempt. They do nothing.
+/// No-op callbacks, for a background dial that is not part of any call and so has nobody to report its progress to.
 impl Progress for () {}

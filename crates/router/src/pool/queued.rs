@@ -3,9 +3,10 @@ use std::sync::OnceLock;
 
 use proconsul_yamux::internal::RequestHandle;
 
-/// A slot in which the transport stores a handle to an attempt's request when it queues the request.
+/// A cell in which a connection stores a handle to a request that it has queued for sending. Through the handle, the router can take the
+/// request back while it is unsent.
 ///
-/// The request cannot be withdrawn while the slot is empty. A custom transport never fills it.
+/// That is not possible while the cell is empty. A custom transport never fills it.
 #[derive(Default)]
 pub(crate) struct QueuedRequest(OnceLock<Queued>);
 

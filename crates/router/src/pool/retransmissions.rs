@@ -20,8 +20,10 @@ use proconsul_mux::{driver::dial::Dialled, internal::UserTimeout};
 
 use crate::{Peer, liveness::now};
 
-/// The `TCP_USER_TIMEOUT` of a connection that has been closed, or that holds a given-up write while later writes go to another server. It
-/// allows for one lost packet.
+/// The short `TCP_USER_TIMEOUT` that stops the kernel from retransmitting a cancelled or timed-out write request late. It allows for one
+/// lost packet.
+///
+/// It is set on a connection that has been closed, or that may still be sending such a request while later writes go to another server.
 const OVERTAKEN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Time after which a write that its caller gave up on has either arrived, or been discarded because the keepalive closed its connection.
@@ -30,8 +32,10 @@ const IN_TRANSIT_MAX: Duration = Duration::from_secs(60);
 /// With at most this many undelivered bytes, the kernel's send buffer certainly has room, so no request can still be queued in user space.
 const ROOMY_BYTES_MAX: u64 = 4096;
 
-/// Limits the retransmissions of the connections that carry a caller's writes. See
-/// [`with_ordered_writes`](super::TcpConnectExt::with_ordered_writes).
+/// Stops TCP from delivering a cancelled or timed-out write request after later writes have gone to another server, by setting
+/// `TCP_USER_TIMEOUT` on its connection.
+///
+/// See [`with_ordered_writes`](super::TcpConnectExt::with_ordered_writes).
 #[derive(Debug, Default)]
 pub struct Retransmissions(Mutex<Vec<TrackedConnection>>);
 
@@ -44,7 +48,8 @@ struct TrackedConnection {
     writes: Writes,
 }
 
-/// Tracks whether one connection may hold a given-up write that later writes, sent to another server, could overtake.
+/// Tracks whether one connection may still be sending a write request that was cancelled or timed out, while later writes go to another
+/// server and could be applied before it.
 #[derive(Debug, Default)]
 struct Writes {
     /// When a caller last gave up on a write, and the offset in the connection's byte stream by which that write ends. The offset is
@@ -58,12 +63,14 @@ impl Writes {
     /// Records that the caller has given up on a write. `undelivered` is the range of the connection's bytes that are [unsent or
     /// unacknowledged](UserTimeout::undelivered) at that moment.
     fn give_up(&mut self, now: Instant, undelivered: Option<Range<u64>>) {
-        // If the send buffer may be full, part of the write may not have reached the kernel yet, so its end is unknown.
+        // If the send buffer may be full, part of the request may not have reached the kernel yet. The offset in the TCP stream at which
+        // the request ends is then unknown, which is stored as `u64::MAX`.
         let all_written = undelivered.filter(|bytes| bytes.end - bytes.start <= ROOMY_BYTES_MAX);
         self.given_up = Some((now, all_written.map_or(u64::MAX, |bytes| bytes.end)));
     }
 
-    /// Updates `is_overtaken`, and returns true if it has changed.
+    /// Recomputes `is_overtaken`: whether a cancelled write request may still be in transit on this connection while later writes go to
+    /// another server. Returns true if that has changed.
     fn update(&mut self, now: Instant, undelivered: impl FnOnce() -> Option<Range<u64>>) -> bool {
         let has_arrived = |end| undelivered().is_some_and(|bytes| bytes.is_empty() || end <= bytes.start);
         let go_elsewhere = self.go_elsewhere;
@@ -88,7 +95,8 @@ impl Retransmissions {
         self.change(datacenter, |connection| connection.writes.go_elsewhere = connection.server != server);
     }
 
-    /// Tracks a new connection until it is closed. The pool's connection limits bound the number of tracked connections.
+    /// Registers a new connection, so that its `TCP_USER_TIMEOUT` can later be shortened to stop a cancelled write request. The pool's
+    /// connection limits bound the number of registered connections.
     pub(super) fn follow(&self, dialled: &mut Dialled, to: &Peer, usual_limit: Option<Duration>) {
         let timeout = match UserTimeout::of(dialled, OVERTAKEN_TIMEOUT) {
             Ok(timeout) => timeout,

@@ -104,7 +104,8 @@ impl RpcSession {
         let idle_ping = idle_ping(&options.yamux);
         let timing = options.ping_timeout.map(|ping_timeout| Timing { idle_ping, ping_timeout, ..Timing::DEFAULT });
         proconsul_budget::standby::spawn(async move {
-            // Poll the driver first, so that input that has already arrived is read before the server is judged to be unresponsive.
+            // Poll the yamux connection (`driver`) first, so that input that has already arrived is read before the server is judged to be
+            // unresponsive.
             let end = tokio::select! {
                 biased;
                 end = &mut driver => end,
@@ -138,9 +139,10 @@ impl RpcSession {
         Self { token, ..self }
     }
 
-    /// Makes calls fail immediately if the port is not an RPC port, with an error that names the likely mistakes.
+    /// Makes calls fail as soon as the peer's response shows that this is not an RPC port, but for example an HTTP port. The error names
+    /// the likely mistakes.
     ///
-    /// No call waits for this check, so the check makes no difference for a server that is slow or paused.
+    /// Calls are sent without waiting for that response, so a server that is slow or paused is not affected.
     pub(super) fn checking_port(self, server: &Arc<str>) -> Self {
         self.control.provoke_http_server();
         Self { checked_server: Some(Arc::clone(server)), ..self }
@@ -179,7 +181,8 @@ impl RpcSession {
         self.control.unopened_stream(false)
     }
 
-    /// Returns the version of the compact encoding that the server accepted in its reply to the session's first ping, if any.
+    /// Returns the version of the compact encoding, this library's alternative to plain msgpack, that the server accepted in its reply to
+    /// the session's first ping. Returns `None` if it accepted none.
     pub(crate) fn compact_version(&self) -> Option<proconsul_compact::Version> {
         proconsul_compact::Version::from_number(self.compact_version.load(Relaxed))
     }
@@ -246,7 +249,8 @@ impl RpcSession {
         }
     }
 
-    /// See [`Session::is_over`].
+    /// Returns true if new calls need another session, because this session has ended, or its server is shutting down or unresponsive.
+    /// Calls in flight may still get their replies.
     pub fn is_over(&self) -> bool {
         self.is_frozen() || !self.control.takes_streams()
     }
@@ -280,11 +284,11 @@ fn is_misconfigured(error: &ConnectionError) -> bool {
     }
 }
 
-/// Returns how long an idle connection may receive nothing before its server is pinged. By then the server has failed to answer a yamux
-/// keepalive ping.
+/// Returns how long an idle connection may receive nothing before the router sends a liveness ping, in addition to yamux's periodic
+/// keepalive pings. By then the server has missed one of those.
 ///
 /// yamux sends no new request on a connection whose keepalive ping has gone unanswered, because a peer with the default [`WRITE_TIMEOUT`]
-/// may have closed the connection. The extra ping is sent halfway through that timeout, so that the router already avoids the server by
+/// may have closed the connection. The router's ping is sent halfway through that timeout, so that the router already avoids the server by
 /// then. Returns `None` if there is no keepalive, or if the configured write timeout is not longer than the default, because yamux then
 /// closes the connection instead.
 fn idle_ping(yamux: &Config) -> Option<Duration> {

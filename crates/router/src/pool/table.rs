@@ -1,4 +1,5 @@
-//! The pool's state: the session and the dial in progress for each server, and the quotas of each datacenter.
+//! The connection pool's state: each server's multiplexed connection and any dial in progress, and each datacenter's limits on concurrent
+//! calls and connections.
 use std::{
     any::Any,
     collections::BTreeMap,
@@ -55,8 +56,8 @@ impl Pooled {
         self.session.as_rpc_session().map_or_else(|| !self.session.is_over(), RpcSession::is_open)
     }
 
-    /// Returns true if ordered writes must stay on this session: it is open and has carried a write, which a write on another session could
-    /// overtake.
+    /// Returns true if write requests that must arrive in order have to stay on this session: it is open and has carried such a write,
+    /// which a write on another session could overtake.
     fn keeps_writes(&self) -> bool {
         self.has_writes.load(Relaxed) && self.is_open()
     }
@@ -84,8 +85,8 @@ struct DatacenterQuota {
 /// State of one server: its session, and the dial in progress.
 pub(super) struct ServerSessions {
     session: Option<Arc<Pooled>>,
-    /// The previous session, which was replaced because it stopped responding. Ordered writes keep using it until it closes, so that they
-    /// cannot overtake earlier writes.
+    /// The previous session, which was replaced because it stopped responding. Write requests that must arrive in order keep using it until
+    /// it closes, so that they cannot overtake earlier writes.
     predecessor: Option<Arc<Pooled>>,
     dial: Option<PendingDial>,
     /// True if the server's last session was unresponsive or draining, so that the next session must respond to a ping before it gets
@@ -144,8 +145,8 @@ impl ServerSessions {
         if stays { None } else { self.retire() }
     }
 
-    /// Ends the period with two sessions once the predecessor has closed or responds again. A predecessor that responds becomes the current
-    /// session again.
+    /// Cleans up after an unresponsive session (`predecessor`) was replaced, but kept open for writes. If it has closed, it is removed. If
+    /// it responds again, it becomes the current session again.
     ///
     /// Returns the session that is not needed any more.
     fn settle_predecessor(&mut self) -> Option<Arc<Pooled>> {
@@ -189,8 +190,8 @@ impl PoolTable {
         self.slots.get(of)?.session.clone()
     }
 
-    /// Returns the session for a new call. An ordered write (`follows_writes`) gets the oldest open session, even if that session has
-    /// stopped responding.
+    /// Returns the session for a new call. A write that must not overtake earlier writes (`follows_writes`) gets the oldest open session,
+    /// even if that session has stopped responding.
     pub(super) fn session_for(&self, of: &Peer, follows_writes: bool) -> Option<Arc<Pooled>> {
         let slot = self.slots.get(of)?;
         if follows_writes {
@@ -202,7 +203,8 @@ impl PoolTable {
 
     /// Returns the dial of a server that is in progress.
     pub(super) fn dial(&self, of: &Peer) -> Option<PendingDial> {
-        // If a dial is still listed although it has a result, its task has died.
+        // A dial's task clears `dial` before it publishes its result. So if the dial here already has a result, its task has died, and it
+        // is not in progress.
         self.slots.get(of)?.dial.clone().filter(|dial| dial.result.peek().is_none())
     }
 
@@ -226,7 +228,8 @@ impl PoolTable {
         connections.try_acquire_owned().map_err(|_| Cause::TooManyConnections(options.connections_max))
     }
 
-    /// Takes a permit from a datacenter's quota of raw connections, which is separate from the quota of sessions.
+    /// Takes a permit for a dedicated connection to a datacenter, such as for a snapshot. These connections have a quota separate from the
+    /// pooled connections for calls.
     pub(super) fn opened(
         &mut self,
         datacenter: &Arc<str>,
@@ -276,7 +279,8 @@ impl PoolTable {
         dialled
     }
 
-    /// Takes this session out of use for new calls, if it is the server's current session or its predecessor. Its calls in flight continue.
+    /// Takes this session out of use for new calls, if it is the server's current session, or the previous one that was kept open for
+    /// writes. Its calls in flight continue.
     pub(super) fn forget(&mut self, to: &Peer, session: &Arc<Pooled>) -> Option<Arc<Pooled>> {
         let slot = self.slots.get_mut(to)?;
         let is_used = slot.session.as_ref().is_some_and(|used| Arc::ptr_eq(used, session));

@@ -151,8 +151,9 @@ pub trait TcpConnectExt {
     /// Stops TCP from retransmitting a write that its caller has given up on, once the write's connection is closed or later writes go to
     /// another server.
     ///
-    /// A router with the policy of Consul's agents or servers reports such writes. Each connection for calls then takes two file
-    /// descriptors. This has an effect only on Linux.
+    /// The connector must be told which writes were given up, which a router does if it has the policy of a Consul agent or server. Each
+    /// connection for calls uses a second file descriptor, through which its `TCP_USER_TIMEOUT` is changed. This has an effect only on
+    /// Linux.
     #[must_use]
     fn with_ordered_writes(self) -> Self;
 

@@ -51,9 +51,10 @@ pub fn waits_for_news(row: &MethodRow, body: &[u8]) -> bool {
 }
 
 impl TimeLimits {
-    /// Returns the timeout for a call of the method `row` with this body, or `None` for no timeout.
+    /// Returns the timeout for a call with this request body, or `None` for no timeout. `row` describes the called method.
     ///
-    /// A blocking query's timeout is the sum of its wait time, the server's maximum jitter, and `hold`.
+    /// A blocking query's timeout is the sum of its wait time, the server's maximum jitter, and an allowance for a leader election
+    /// (`self.hold`).
     pub fn of(&self, row: &MethodRow, body: &[u8]) -> Option<Duration> {
         let waits = row.blocking.then(|| wait_options(body));
         match waits {

@@ -6,18 +6,19 @@ use crate::ServerId;
 /// Maximum number of failing servers that one watch (a series of blocking queries) remembers. A further server replaces the oldest.
 const SERVERS_MAX: usize = 256;
 
-/// The servers that have answered a watch's queries with a server-side error. The watch's next queries prefer other servers.
+/// The servers that have returned a server-side error to one watch, which is a series of blocking queries. The watch's next queries prefer
+/// other servers.
 ///
-/// Each watch has a separate list. All sticky calls of a client share one server, and a watch that fails on every server, for example
-/// because of a bad argument, must not drag the other sticky calls from server to server.
+/// Each watch has a separate list. A client normally sends all its watches to the same server, and a watch that fails on every server, for
+/// example because of a bad argument, must not drag the other watches from server to server.
 #[derive(Debug, Default)]
 pub struct FaultyServers(Mutex<Vec<ServerId>>);
 
 impl FaultyServers {
     pub(crate) fn add(&self, server: ServerId) {
         let mut servers = self.0.lock();
-        // The watch has returned to a server that failed it before, so no better server was left. Start the list afresh, because the other
-        // servers may have recovered.
+        // This server has failed the same series of blocking queries before, and was used again only because no better server was left.
+        // Forget all recorded failures, because the other servers may have recovered.
         if servers.contains(&server) {
             servers.clear();
         } else if servers.len() == SERVERS_MAX {

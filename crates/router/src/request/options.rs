@@ -8,11 +8,11 @@ use super::RetryPolicy;
 pub enum Destination<'a> {
     /// The best server of this datacenter.
     Datacenter(&'a str),
-    /// One specific server, for example the leader. The call is not retried.
+    /// One specific server, for example the leader. The call is not retried, except by transparent retries and by a retry policy.
     Server {
-        /// Its datacenter.
+        /// The datacenter of the server to call.
         datacenter: &'a str,
-        /// Address of its server port.
+        /// The address of the RPC port of the server to call.
         address: SocketAddr,
     },
 }
@@ -71,21 +71,23 @@ impl From<Persistence> for SendOptions<'_> {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Persistence {
-    /// The call is retried with backoff for the [hold time](crate::RouterOptions::hold), or until the datacenter [is
-    /// down](crate::Directory::pick).
+    /// The call is retried with backoff for as long as [`RouterOptions::hold`](crate::RouterOptions::hold) allows, or until the datacenter
+    /// [is down](crate::Directory::pick).
     #[default]
     Hold,
     /// Each server is tried once, without a backoff.
     EachServerOnce,
     /// The call gets one attempt, and is not hedged. Only transparent retries and the retries of a retry policy may follow.
     Once,
-    /// A failed attempt is not retried. But while its server seems unresponsive, the call may still move to another server or be hedged.
+    /// A failed attempt is not retried, except by transparent retries and by a retry policy. But while its server seems unresponsive, the
+    /// call may still move to another server or be hedged.
     UntilFailure,
-    /// Like [`Hold`](Self::Hold), but even a call that is not repeatable is retried after its connection has closed.
+    /// The call is retried with backoff, as with [`Hold`](Self::Hold). In addition, even a call that is not idempotent is sent again after
+    /// its connection has closed.
     ///
     /// Such a call may run twice, but it is never hedged. Consul's agent treats a few of its writes like this.
     HoldAndResend,
-    /// Like [`Hold`](Self::Hold), but a call that is not idempotent waits for a reachable server for as long as a read does. It is still
-    /// sent only once.
+    /// The call is retried with backoff, as with [`Hold`](Self::Hold), and even a write waits for a reachable server for as long as a read
+    /// does. A write that may have been applied is still not sent again.
     HoldAsRead,
 }

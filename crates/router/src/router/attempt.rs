@@ -159,8 +159,8 @@ impl<'c> Attempt<'c> {
                 }
                 self.has_waited.store(true, Relaxed);
                 if supervisor.is_none() && self.call.driver.is_first() && !self.pick.is_suspected {
-                    // Nearly every attempt ends quickly. So wait on a cheap shared timer first, and start the supervision only if that
-                    // timer fires.
+                    // Nearly every attempt ends quickly. So wait on a cheap shared timer first. Only if that timer fires, allocate the
+                    // future that watches the attempt's deadline and its server's responsiveness.
                     let first_check = first_check.get_or_insert_with(|| {
                         let due = self.deadline.into_iter().chain(self.failover_due(self.pick.began)).min();
                         SharedAlarm::new(self.pick.began, SILENCE, due)

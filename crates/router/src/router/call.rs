@@ -43,11 +43,14 @@ pub(crate) struct RoutedCall<'c> {
     pub(super) group: AtomicUsize,
     /// Index of the traffic split that the call is assigned to, or `NO_SPLIT`.
     split: AtomicUsize,
-    /// The number that selects one of the split's failover priorities. It is drawn once, and the call's retries reuse it.
+    /// The number that decides whether the call goes to the primary servers of its traffic split or to failover servers. It is drawn once,
+    /// and the call's retries reuse it.
     point: AtomicU16,
-    /// The call's final status has been reported, or is left to an [`OpenCall`](super::OpenCall).
+    /// The call's final status has been reported to the metrics, or its response is still streaming and an [`OpenCall`](super::OpenCall)
+    /// will report the status at its end.
     is_finished: AtomicBool,
-    /// Reports the call to the log and the metrics. It is `None` for a probe and for a plain connection.
+    /// Reports the call to the log and the metrics. It is `None` for the router's own pings and checks, and for a request that only opens a
+    /// connection.
     pub(crate) reporter: Option<CallReporter>,
     /// The tracing span of a gRPC call. It is unused for net/rpc, where each attempt has a separate span.
     pub(crate) span: OpenSpan,
@@ -62,8 +65,10 @@ pub(super) enum NotPicked {
 }
 
 impl<'c> RoutedCall<'c> {
-    /// Creates a call and derives its rules. For a user's service, `connector` dials the servers in the background. Without a connector,
-    /// each attempt dials its own server.
+    /// Creates the state of one call, and derives its time limits and retry rules from `policy` and `request`.
+    ///
+    /// If the servers belong to a user's own service, and not to Consul, `connector` dials them in the background. Otherwise, or without a
+    /// connector, each attempt dials its own server.
     pub(crate) fn new(
         router: &'c Inner,
         policy: &'c Policy,
@@ -74,8 +79,8 @@ impl<'c> RoutedCall<'c> {
         let route = router.has_routes.load(Relaxed).then(|| router.directory.lock().route(|| request.head()));
         let plan = CallPlan::new(policy, request, hold, backoff, route.flatten().and_then(|it| it.request_timeout));
         let method = request.header.method;
-        // Only a user's service waits for a server that is already connected. A call to Consul dials the server that it has chosen, and so
-        // does a call that needs a dedicated connection.
+        // A call to a user's own service is sent only to a server that a background task has already connected. A call to Consul instead
+        // dials the server that it has chosen, and so does a call that needs a dedicated connection.
         let takes_ready_server =
             plan.dialling == Dialling::InBackground && request.to.is_choice() && !INSECURE_METHODS.contains(&method);
         let is_reported = plan.kind != CallKind::Probe && !method.is_empty();
@@ -102,8 +107,8 @@ impl<'c> RoutedCall<'c> {
         self.request.header.method
     }
 
-    /// Returns the protocol for which a server must already be connected to get this call, or `None` if the call's attempts dial by
-    /// themselves.
+    /// If this call may use only connections that were dialled in the background, returns their protocol (net/rpc, HTTP/1 or HTTP/2).
+    /// Returns `None` if each attempt dials its server itself.
     pub(super) fn connection_kind(&self) -> Option<Protocol> {
         Some(self.connector?.protocol)
     }
@@ -192,8 +197,10 @@ impl<'c> RoutedCall<'c> {
         })
     }
 
-    /// Like [`with_choice`](Self::with_choice), for an attempt that has started but is not sent yet. If that attempt is the call's last
-    /// hedged request, servers that seem unresponsive are skipped.
+    /// Calls `choose` with the criteria for the server of an attempt that has started but is not sent yet. They exclude the servers in
+    /// `other_than`.
+    ///
+    /// If that attempt is the call's last hedged request, they also exclude servers that seem unresponsive.
     pub(super) fn with_unsent_choice<T>(&self, other_than: &[ServerId], choose: impl FnOnce(Choice<'_>) -> T) -> T {
         let skips_suspected = self.is_last_hedge();
         self.with_choice(other_than, |choice| choose(Choice { skips_suspected, ..choice }))
@@ -270,8 +277,8 @@ impl<'c> RoutedCall<'c> {
         }
         chosen.map_err(|error| match (error, self.connector) {
             (NoPick::Unready(unready), Some(connector)) => {
-                // Subscribe while the directory is still locked, so that the dial cannot end unnoticed between the choice and the
-                // subscription.
+                // The call has to wait for a dial. Register for that dial's failure while the server list (`directory`) is still locked, so
+                // that the dial cannot end unnoticed before the registration.
                 let dial_event = unready.awaited.map(|server| self.router.dial_events.wait(server));
                 NotPicked::Waits(Box::new(Wait { unready: *unready, connector: connector.clone(), dial_event }))
             }
@@ -348,13 +355,15 @@ impl<E: Exchange> Picker for (&RoutedCall<'_>, &E) {
     }
 
     async fn pause(&self, time: Duration) -> bool {
-        // A call with only one possible server always sleeps for the full time, because that time may be a server's pushback.
+        // Below, the backoff ends early when a server is added. That must not apply to a call with only one possible server, because the
+        // delay may be one that the server has asked for (pushback).
         if self.0.plan().is_direct() {
             sleep(time).await;
             return false;
         }
         let listed = self.0.router.listed.notified();
-        // A server may have been added after the call found the list empty, but before it subscribed to `listed`.
+        // If the call failed because it found no server, one may have been added just before the line above registered for that event.
+        // Check for that, to avoid a needless backoff.
         let is_listed = self.0.driver.attempts().count.made == 0 && self.0.alternative_to(&[]) < Fitness::Down;
         is_listed || timeout(time, listed).await.is_ok()
     }

@@ -14,7 +14,8 @@ use crate::{
     liveness::{now, sleep_until},
 };
 
-/// The listed servers, each with the error of its latest dial. `None`: no dial of that server has ended.
+/// Why no server could be connected: each server that the client knows, with the error of its latest dial, or `None` if no dial of that
+/// server has ended.
 pub type Unconnected = Vec<(Arc<Peer>, Option<Cause>)>;
 
 /// Waits until a server has a net/rpc session.

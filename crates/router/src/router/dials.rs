@@ -5,10 +5,10 @@
 //!
 //! | servers are dialled | when | how many |
 //! |---|---|---|
-//! | by [`Connector::dial`] | the turn of an idle server comes, and a ready server takes the call | that server |
-//! | by a [`Race`] | calls or `wait_for_connection` wait, because no server is ready | the idle servers of their scope |
-//! | by the maintenance | a server has lost its connection, or is left out and due for a trial | that server |
-//! | by the maintenance | the client balances its calls | the idle ones of its kept servers (`directory/kept.rs`) |
+//! | by [`Connector::dial`] | the load balancer chooses an idle server, and a connected server takes the call instead | that server |
+//! | by a [`Race`] | calls or `wait_for_connection` wait, because no server is connected | the idle servers that they could use |
+//! | by the background task | a server has lost its connection, or its open circuit breaker is due for a probe | that server |
+//! | by the background task | the client balances its calls | the idle servers that should stay connected (`directory/kept.rs`) |
 use std::{
     sync::{Arc, Weak},
     time::{Duration, Instant},
@@ -76,7 +76,8 @@ impl Connector {
         Self { router: Arc::downgrade(router), protocol: Protocol::Http2, connect: Arc::new(connect) }
     }
 
-    /// Returns the connector for HTTP/1. `dial` must put the connection that it opens into the pool of idle connections.
+    /// Returns a `Connector` that opens HTTP/1 connections in the background with `dial`. `dial` must put the connection that it opens into
+    /// the pool of idle connections.
     #[cfg(feature = "grpc")]
     pub(crate) fn http1(
         router: &Arc<Inner>,
@@ -90,9 +91,9 @@ impl Connector {
     /// Starts a background dial to a server, unless it is connected, being dialled or in backoff. If the dial takes longer than `patience`,
     /// the server is marked as possibly unresponsive.
     ///
-    /// `race` is the number of the first dial of the calling race, if there is one. If a connection that this race opened to the server has
-    /// already closed, that is recorded as a failed dial. Otherwise the race would redial a server that closes every new connection in a
-    /// tight loop.
+    /// `race` is set if this dial is one of a series of staggered dials to several servers (a `Race`), and is the number of that series'
+    /// first dial. If a connection that the series opened to this server has already closed, that is recorded as a failed dial. Otherwise a
+    /// server that closes every new connection would be redialled in a tight loop.
     pub(super) fn dial(&self, datacenter: &str, id: ServerId, patience: Duration, race: Option<DialNumber>) {
         let Some(router) = self.router.upgrade() else { return };
         let begun = router.directory.lock().begin_dial(datacenter, id, self.protocol, now());
@@ -122,7 +123,8 @@ impl Connector {
 
 /// A dial in progress. If it is dropped before it ends, for example because its runtime shuts down, it is recorded as failed.
 struct Dial {
-    /// This is replaced with an empty `Weak` when the dial ends, so that the result is recorded only once.
+    /// The router to which the dial's result is reported. `end` takes it and leaves an empty `Weak`, so the second call of `end`, from
+    /// `Drop`, finds no router and reports nothing.
     router: Weak<Inner>,
     server: Arc<Peer>,
     id: ServerId,
@@ -179,10 +181,10 @@ impl Drop for Dial {
 /// The timing of a [`Race`], which dials several servers with staggered starts.
 #[derive(Clone, Copy)]
 pub(super) struct Pace {
-    /// Number of servers that are dialled at once when the race starts.
+    /// Number of servers that are dialled concurrently at the start, before further servers are dialled one by one.
     pub(super) at_first: usize,
-    /// How long the call that starts the race can wait. The dials are staggered so that the last server is dialled within half of this
-    /// time, even if no other server responds.
+    /// How long the call that needs a connection can wait. The dials to the servers are staggered so that the last server is dialled within
+    /// half of this time, even if no other server responds.
     pub(super) limit: Duration,
     /// Time after which a dial's server is marked as possibly unresponsive. The dial itself continues.
     pub(super) patience: Duration,
@@ -209,8 +211,9 @@ struct RaceDials {
 }
 
 impl Inner {
-    /// Returns the running race that dials the servers in `scope`, or starts one. All calls that wait for these servers share it. A new
-    /// race dials `first` before the other servers.
+    /// Returns the background task (a `Race`) that dials the servers in `scope` with staggered starts, and starts one if none is running.
+    ///
+    /// All calls that wait for these servers share the task. A new task dials `first` before the other servers.
     pub(super) fn race(
         &self,
         connector: &Connector,
@@ -227,7 +230,8 @@ impl Inner {
                 && !task.is_finished()
         };
         if let Some(race) = races.iter().filter_map(Weak::upgrade).find(|race| is_same(race)) {
-            // Wake the race, because the list may have changed or a connection may have closed since it last looked.
+            // Wake the task that is already dialling these servers, because servers may have been added or a connection may have closed
+            // since it last looked.
             self.dials_due.notify_waiters();
             return race;
         }

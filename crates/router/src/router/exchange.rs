@@ -1,5 +1,5 @@
-//! The interface between an attempt and a transport, with its implementations for net/rpc. A transport makes one attempt and reports how it
-//! ended.
+//! The interface through which the router sends one attempt of a call over some protocol, such as net/rpc or gRPC, and learns how it ended.
+//! The implementations for net/rpc are here too.
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -67,7 +67,8 @@ pub(crate) trait Exchange: Sync {
         false
     }
 
-    /// Waits until an attempt may choose its server.
+    /// Runs before each attempt chooses its server, and can delay the attempt. A gRPC channel uses this to wait while its client is
+    /// switching servers. By default it does not wait.
     fn ready(&self) -> impl Future<Output = Result<(), Cause>> + Send {
         async { Ok(()) }
     }
@@ -95,7 +96,8 @@ impl Exchange for NetRpc {
 }
 
 impl Attempt<'_> {
-    /// Converts a request into the form that a session sends, with the time that this attempt has left.
+    /// Builds the `SessionRequest` that a pooled net/rpc connection sends for this attempt: the request's header and body, with the time
+    /// that the attempt has left.
     pub(super) fn session_request<'a>(&'a self, request: &'a RpcRequest<'a>) -> SessionRequest<'a> {
         let RpcRequest { header, content, is_repeatable, .. } = request;
         let (time_left, queued) = (self.time_left(), Some(&self.queued));

@@ -61,13 +61,14 @@ pub trait RouterExt {
     /// Records that resolving a server's name has failed. Calls that find the list of servers empty report this text as the reason.
     fn explain_empty_list(&self, lookup_failure: Arc<str>);
 
-    /// Returns the text from [`explain_empty_list`](Self::explain_empty_list), if the list of servers is empty.
+    /// If the router has no servers because resolving their names has failed, returns the error that
+    /// [`explain_empty_list`](Self::explain_empty_list) has recorded.
     fn why_empty(&self) -> Option<Arc<str>>;
 
-    /// Returns a watch channel that is true while subscriptions have been stuck for seconds at a server or connection that seems
-    /// unresponsive.
+    /// Returns a watch channel that is true while streaming calls or blocking queries have been waiting for seconds at a server or
+    /// connection that seems unresponsive.
     ///
-    /// The subscriptions are not cancelled, but their readers can use this signal to query another server as well.
+    /// Those calls are not cancelled, but their readers can use this signal to query another server as well.
     fn stalls(&self) -> watch::Receiver<bool>;
 
     /// Drains the connections to a server: later calls get new connections, and each open connection closes after its last call.
@@ -82,7 +83,8 @@ pub trait RouterExt {
     /// Returns the server of a datacenter at this address.
     fn server_at(&self, datacenter: &str, address: SocketAddr) -> Option<ServerMeta>;
 
-    /// Returns the coordinates of all servers, by area and datacenter. `coordinate` must not call the router.
+    /// Returns the network coordinates of all servers, grouped by gossip pool (LAN or WAN) and datacenter. `coordinate` must not call the
+    /// router.
     fn datacenter_maps(&self, coordinate: impl Fn(Area, &str) -> Option<Coordinate>) -> Vec<DatacenterMap>;
 
     /// Makes the router report each later call to an observer that `observe` creates. If this is called again, the later function is
@@ -101,12 +103,13 @@ impl RouterExt for Router {
         route: Route,
         persistence: Persistence,
     ) -> Result<Opened, RouteError> {
-        // A caller on the insecure route has no client certificate yet, so it cannot open the session that a ping needs.
+        // Decide whether to ping the server before connecting. A caller that uses `Route::RpcInsecure` cannot: it has no TLS client
+        // certificate yet, and a ping needs a regular RPC connection.
         let pings = route != Route::RpcInsecure
             && matches!(to, Destination::Datacenter(_))
             && self.0.directory.lock().checks_leaders();
-        // `waits` keeps this request out of the server's load and latency, because a connection is long-lived. `repeatable` is safe,
-        // because only the dial is retried.
+        // `waits: true` treats this request like a blocking query, so that the long-lived connection is not counted in the server's calls
+        // in flight or its latency. `repeatable: true` allows retries, which is safe because only the dial is retried.
         let call = Outgoing { repeatable: true, waits: true, timeout: Some(PROBE_TIMEOUT), ..Outgoing::default() };
         let request = RpcRequest::new(to, call, persistence.into());
         Ok(RoutedCall::new(&self.0, &self.0.policy, &request, None).run(&OpenRoute { route, pings }).await?)

@@ -45,8 +45,8 @@ impl HealthCheck for Weak<Inner> {
     }
 }
 
-/// Returns true if a name in [`Listed::not_serving`](crate::directory::Listed::not_serving) comes from gRPC's health service, and not from
-/// a net/rpc ping.
+/// Returns true if the name of an unhealthy service comes from gRPC's health service (`/package.Jobs`), and not from the reply to a net/rpc
+/// ping (`Jobs`).
 pub(super) fn is_of_grpc(name: &str) -> bool {
     name.starts_with('/')
 }

@@ -74,8 +74,8 @@ impl CloseObserver for Activity {
 
 /// Runs the router's periodic maintenance until the future is dropped.
 pub(super) async fn run(inner: &Inner) {
-    // The number of jobs is bounded by the directory: each server has at most one recovery ping and one leader check in flight, and each
-    // list is rebalanced at most once in two minutes.
+    // `jobs` needs no limit, because the number of servers bounds it: each server has at most one recovery ping and one `Status.Leader`
+    // call in flight, and each server list is shuffled at most once in two minutes.
     let mut jobs: FuturesUnordered<BoxFuture<'_, ()>> = FuturesUnordered::new();
     let connects_ahead_from = now() + CONNECT_AHEAD_AFTER;
     let kept_servers = || if now() < connects_ahead_from { Vec::new() } else { kept_servers(inner) };
@@ -114,7 +114,8 @@ pub(super) async fn run(inner: &Inner) {
                 let mut pings = directory.trials(now());
                 if inner.policy.upkeep().checks_health {
                     pings.extend(directory.health_checks(|server| inner.pool.has_session(server), now()));
-                    // Keep these pings out of the latency estimate. A ping runs no handler, so it would make a slow server look fast.
+                    // `waits` treats each ping like a blocking query, whose duration is not recorded as the server's latency. A ping does
+                    // no real work, so it would make a slow server look fast.
                     pings.iter_mut().for_each(|pick| directory.waits(pick));
                 }
                 jobs.extend(pings.into_iter().map(|pick| answers(inner, pick).map(drop).boxed()));
@@ -123,7 +124,8 @@ pub(super) async fn run(inner: &Inner) {
                 }
             }
         }
-        // The result of one check can make checks of the other servers due.
+        // Ask the servers that are due whether they have a Raft leader. Do this after each finished job too, and not only at a tick: if one
+        // server has no leader, the others may have to be asked at once.
         let checks = inner.directory.lock().leader_checks(now());
         jobs.extend(checks.into_iter().map(|pick| cut_off::check(inner, pick).boxed()));
     }
@@ -155,7 +157,8 @@ fn close_idle_connections(inner: &Inner, kept: &[KeptServer]) {
     );
 }
 
-/// Returns true if nothing has happened since the last tick, and nothing will become due before the next call.
+/// Returns true if the router's background task may stop its periodic work: nothing has happened since its previous run, and no probe or
+/// idle timeout is pending.
 fn is_idle(inner: &Inner) -> bool {
     if !inner.policy.upkeep().checks_health || inner.activity.take() {
         return false;
@@ -174,7 +177,8 @@ async fn answers(inner: &Inner, pick: Pick) -> bool {
         return true;
     }
     if inner.probes_by_dialling.load(Relaxed) {
-        // Dial on a route other than gRPC's. The gRPC route offers HTTP/2 in its handshake, which a server of another protocol may refuse.
+        // Dial as for net/rpc, and not as for gRPC. A gRPC dial offers HTTP/2 in its handshake, which a server of another protocol may
+        // refuse.
         let dial = OpenRoute { route: Route::RpcSingle, pings: false };
         return inner.probe(&pick, PING, &dial).await.is_ok();
     }
@@ -193,7 +197,8 @@ async fn answers(inner: &Inner, pick: Pick) -> bool {
         let mut second = inner.directory.lock().pick_server(&pick.server.datacenter, pick.id, now());
         if let Some(second) = &mut second {
             inner.directory.lock().waits(second);
-            // This probe only refreshes the gRPC health reports. The ping below decides whether the server responds.
+            // Ignore the result: this gRPC request only refreshes the server's gRPC health status. The net/rpc `Status.Ping` below decides
+            // whether the server responds.
             let _ = inner.probe(second, super::CONNECT, &probe).await;
         }
     }

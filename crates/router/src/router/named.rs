@@ -8,7 +8,7 @@ use crate::{
     request::{RpcRequest, Target},
 };
 
-/// Returns the directory entry for a server that is known by name.
+/// Returns the `ServerMeta` with which a server that is known by a name, such as `host:port`, is added to a router.
 ///
 /// The router identifies servers by socket address, so a name that is not a socket address gets a placeholder address, derived from its
 /// hash.
@@ -20,13 +20,15 @@ pub fn named_server(datacenter: &str, name: &str) -> ServerMeta {
     ServerMeta::at(datacenter, name, address)
 }
 
-/// Opens the session that the next call will use. Under [`Policy::CONSUL_NAMED`](crate::Policy::CONSUL_NAMED), this
-/// dials one server after another.
+/// Connects to a server ahead of the next net/rpc call, which will use that connection.
+///
+/// If the router has the policy [`Policy::CONSUL_NAMED`](crate::Policy::CONSUL_NAMED), this dials one server after another until a dial
+/// succeeds.
 ///
 /// # Errors
 /// No server could be connected to.
 pub async fn open_session(router: &Router, datacenter: &str) -> Result<(), SendError> {
-    // Mark the call as blocking, so that the duration of the dial is not recorded as the server's latency.
+    // `waits: true` treats this request like a blocking query, so that the duration of the dial is not recorded as the server's latency.
     let call = Outgoing { waits: true, ..Outgoing::default() };
     let request = RpcRequest::new(Target::Datacenter(datacenter), call, Persistence::Once.into());
     RoutedCall::new(&router.0, &router.0.policy, &request, None).run(&OpenSession).await

@@ -90,7 +90,9 @@ impl OpenCall {
         }
     }
 
-    /// Reports an end that is not the server's error, such as `OK` or the deadline. Only the first report counts.
+    /// Reports the call's final status to the router's outlier detection, metrics and tracing. Only the first report counts.
+    ///
+    /// Use this if the server has not sent an error, for example with `OK`, or when the deadline has passed.
     pub fn finish(&mut self, code: Code) {
         self.report(code, "", None, StatusOrigin::Other);
     }
@@ -106,7 +108,8 @@ impl OpenCall {
         );
     }
 
-    /// Reports that a net/rpc stream has broken off before its regular end. The status is `UNAVAILABLE`.
+    /// Reports that a streaming net/rpc response was cut short, for example by a lost connection. Metrics and outlier detection record the
+    /// call as `UNAVAILABLE`.
     pub fn cut(&mut self) {
         self.check_session();
         self.report(Code::Unavailable, "", None, StatusOrigin::LostConnection);

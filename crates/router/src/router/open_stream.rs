@@ -63,7 +63,8 @@ impl Exchange for OpenStream<'_> {
     }
 
     fn follow(&self, _: &mut Self::Output, _: &Attempt<'_>) -> bool {
-        // `run` has already attached an `OpenCall` to the stream.
+        // True tells the router that the call's final status will be reported later. `run` has already attached the `OpenCall` that does
+        // so.
         true
     }
 

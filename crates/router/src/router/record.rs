@@ -81,7 +81,8 @@ impl Attempt<'_> {
         is_answer
     }
 
-    /// Makes the next queries of a watch avoid this server, unless a hash key or a fixed order of servers pins the watch to it.
+    /// If this call is one of a series of blocking queries, makes the next queries of that series avoid this server. Does nothing if a hash
+    /// key or `Balance::FirstListed` dictates the server.
     fn move_watch(&self) {
         if let Some(faulty) = self.call.request.faulty_servers
             && !self.call.has_fixed_server()
@@ -101,8 +102,8 @@ impl Attempt<'_> {
         let router = self.call.router;
         let mut directory = router.directory.lock();
         let breaker_change = directory.attempt_ended(&self.pick, outcome, now);
-        // Update the cached leader of the method, unless the call has a hash key. Such a call goes to that key's server, which says nothing
-        // about where other calls should go.
+        // Update which server is remembered as the Raft leader for calls of this method, unless the call has a hash key. Such a call goes
+        // to that key's server, which says nothing about where other calls should go.
         if self.call.request.options.key.is_none() {
             if class.remedy == Remedy::FindLeader {
                 directory.leader_hints.refused(self.call.method(), self.pick.id);
@@ -115,8 +116,8 @@ impl Attempt<'_> {
         }
         drop(directory);
         let order = WriteOrder::of(self);
-        // A caller that does not keep writes in order rotates the list only after an error response. If there was no response, the
-        // directory has already reacted in `attempt_ended`.
+        // Decide whether the next calls should start at another server. Unless the client keeps its writes in order, that is done here only
+        // after an error response. A missing response was already handled by the circuit breaker, in `attempt_ended`.
         let leaves = order.as_ref().map_or(class.server.is_servers_error(), |it| it.failed(cause, class, outcome, now));
         if leaves && let Some(list) = router.directory.lock().list_of(&self.pick) {
             if order.is_none() {
@@ -131,8 +132,9 @@ impl Attempt<'_> {
 
     fn origin_of(&self, cause: &Cause, class: &Classification) -> StatusOrigin {
         match class.code {
-            // Normally a rejection moves sticky calls to another server only once that server has accepted the call. A call without retries
-            // cannot provide this evidence, so its rejection counts as a busy server right away.
+            // Normally a rejection counts against a server only after a retry has succeeded elsewhere, which shows that the call was not at
+            // fault. A call without retries can never show that. So its rejection at once marks the server as busy, which makes the calls
+            // that stay with one server move to another.
             _ if class.is_refusal && self.plan().retries == Retries::Transparent && !class.is_layers_answer => {
                 StatusOrigin::BusyServer
             }
@@ -173,14 +175,15 @@ impl Attempt<'_> {
     /// Returns true if the status of a failed attempt is evidence for outlier detection.
     fn is_judged(&self, cause: &Cause, outcome: AttemptOutcome) -> bool {
         match cause {
-            // Probes and unsent requests are not evidence. The circuit breaker deals with servers that cannot be reached.
+            // The router's own pings and checks, and requests that were never sent, do not count in outlier detection. The circuit breaker
+            // deals with servers that cannot be reached.
             _ if self.plan().kind == CallKind::Probe || !self.is_sent() || cause.is_unsent() => false,
-            // The router itself has cancelled the attempt in order to move the call.
+            // The server did not fail this attempt: the router cancelled it, in order to retry the call at another server.
             Cause::CutOff | Cause::Unlisted => false,
             _ if cause.is_not_leader() => false,
             Cause::TimedOut(_) => !self.plan().waits,
-            // A Consul server that has no leader or cannot forward is handled separately: it has moved down the list, and leader checks
-            // detect its recovery.
+            // An error that says that a Consul server has no leader, or cannot forward (`Busy`), does not count in outlier detection. Calls
+            // already prefer other servers, and periodic `Status.Leader` calls detect its recovery.
             Cause::Answered(_) => outcome != AttemptOutcome::Busy,
             _ => true,
         }
@@ -236,21 +239,22 @@ impl Attempt<'_> {
             {
                 AttemptOutcome::Busy
             }
-            // An expired deadline does not count against the server, because pings detect a dead server. It counts only on a session that
-            // has no such pings.
+            // An expired deadline does not count towards opening the server's circuit breaker, because liveness pings detect a dead server.
+            // It counts only on a connection without such pings, such as a custom `Session` (`Stage::Sent(None)`).
             (Stage::Starting | Stage::Connecting(_) | Stage::Sent(Some(_)), Cause::TimedOut(_)) => {
                 AttemptOutcome::Abandoned
             }
-            // A request that the server has provably not read usually means a graceful close, which is no failure. It is a failure on a new
-            // session on which the server has never responded.
+            // If the connection ended before the server read the request, the server was usually closing it gracefully, which is no
+            // failure. It does count as a failure if this attempt has just dialled the connection, so that the server has never responded
+            // on it.
             (Stage::Sent(_), Cause::Open(_) | Cause::Dial(_)) if is_untrusted_session => outcome,
             (Stage::Sent(_), _) if cause.is_unsent() => AttemptOutcome::Abandoned,
             _ => outcome,
         }
     }
 
-    /// Records two details that the outcome does not carry: that the server has refused the connection, or that it has reported having no
-    /// leader.
+    /// Records in the server's state two details of a failure that `AttemptOutcome` cannot express: that the server has refused the
+    /// connection, or that it has reported having no Raft leader.
     fn record_cause(
         &self,
         list: &mut ServerList,
@@ -278,16 +282,16 @@ impl Attempt<'_> {
         if failure.is_some() {
             router.unreachable.notify_one();
         }
-        // A fail-fast call returns the backoff's cause as its own error. So for such calls only an unsent failure starts a backoff, or they
-        // would fail because some other call was lost.
+        // During a reconnect backoff, calls without wait-for-ready fail at once with the error that started the backoff. So for such calls,
+        // start a backoff only if the request was never sent. Otherwise they would fail because some other call was lost.
         if let Some(cause) = failure.filter(|cause| cause.is_unsent() || plan.wait_for_ready != WaitForReady::Off) {
             let pause = router.pause_dials(self.pick.id, cause, plan.redial(), now);
             if let Some(listed) =
                 router.directory.lock().listed(&self.pick).filter(|_| plan.dialling == Dialling::InBackground)
             {
                 listed.health.dial_pause = Some(pause);
-                // Only HTTP/1 has to be marked as disconnected. For the other protocols, the directory can ask the connection whether it is
-                // open.
+                // Only an HTTP/1 server has to be marked as disconnected. For the other protocols, the load balancer can ask the connection
+                // itself whether it is open.
                 listed.disconnected(Protocol::Http1);
                 router.dial_events.signal(self.pick.id);
             }

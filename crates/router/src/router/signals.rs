@@ -16,7 +16,7 @@ impl ServerSignals {
         Arc::clone(self.0.lock().entry(server).or_default()).notified_owned()
     }
 
-    /// Wakes the waiters of a server, and returns their number.
+    /// Wakes the tasks that are waiting for a signal about this server, and returns their number.
     pub(crate) fn signal(&self, server: ServerId) -> usize {
         let Some(signal) = self.0.lock().remove(&server) else { return 0 };
         let waiters = Arc::strong_count(&signal) - 1;

@@ -19,8 +19,8 @@
 //! is overdue. The server may only be slow, so suspicion never cancels an attempt that was sent.
 //!
 //! There are four exceptions to the table. The write of an agent or a server stays even at a suspected server (`write_order.rs`). A watch
-//! sends a hedged request rather than leave a suspected server. A call with `Persistence::Once` never moves. An attempt stays where it is
-//! if there is no better server.
+//! sends a hedged request rather than leave a suspected server. A call with `Persistence::Once` neither leaves a suspected server nor is
+//! hedged. An attempt stays where it is if there is no better server.
 //!
 //! Servers are compared by their [`Fitness`], in which a lower value is better.
 use std::{
@@ -49,16 +49,18 @@ use crate::{
 /// last dial.
 const DIAL_PAUSE_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// Interval at which a watch at a server that is not serving looks for a healthy server.
+/// While a blocking query waits at a server that reports `NOT_SERVING`, it checks at this interval whether there is a healthy server to
+/// move to.
 const ALTERNATIVE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Attempt<'_> {
-    /// Returns the reconnect backoff of the attempt's server, if there is one that applies to this attempt. Probes usually ignore it,
-    /// because they have a separate schedule.
+    /// Returns the reconnect backoff of the attempt's server, if there is one that applies to this attempt.
+    ///
+    /// The router's own pings and checks usually ignore the backoff, because the background task already spaces them out.
     pub(super) fn dial_pause(&self) -> Option<DialPause> {
         let mut pause = self.call.router.dial_pauses.lock().get(&self.pick.id)?.clone();
-        // While the call waits for an unresponsive server, redial a server that refuses connections less often. A dial that has timed out
-        // keeps the normal backoff, because the timeout has already delayed the next dial.
+        // If this server refuses connections while the call is waiting for another server that hangs, lengthen this server's reconnect
+        // backoff. Do not lengthen it after a dial that timed out, because the timeout has already delayed the next dial.
         if self.call.waits_out_silence() && pause.cause.is_refused_or_closed() {
             pause.until = pause.until.max(pause.since + SILENCE_DIAL_PAUSE);
         } else if self.plan().kind == CallKind::Probe {
@@ -86,8 +88,9 @@ impl Attempt<'_> {
             }
             self.prefer_untried()?;
             self.call.driver.waits_after(pause.cause);
-            // Sleep in bounded steps. The caller calls this again if the backoff is not over, and a lengthened backoff can then end early
-            // once no server is unresponsive.
+            // Sleep for at most `DIAL_PAUSE_WAIT_MAX`, after which the attempt comes back here if the backoff is not over. `dial_pause`
+            // lengthens the backoff only while some server is unresponsive, so checking again lets the wait end early once that server
+            // recovers.
             sleep_until(Some(pause.until.min(now() + DIAL_PAUSE_WAIT_MAX))).await;
             // Another server may have recovered during the sleep. Prefer it to this server, whose last connection has failed.
             self.prefer_untried()?;
@@ -96,11 +99,11 @@ impl Attempt<'_> {
         self.check_listed()
     }
 
-    /// Handles an attempt whose server was picked as connected, but whose connection has closed since. Returns the attempt's cause of
-    /// failure.
+    /// Handles an attempt whose connection was open when the load balancer chose its server, but has closed since. Returns the attempt's
+    /// cause of failure.
     ///
-    /// Normally the call picks another server without using up an attempt. If the call had waited for this very connection, the close
-    /// counts as a failed dial.
+    /// Normally the call chooses another server without using up an attempt. But if the call had waited for that connection to be dialled,
+    /// the close counts as a failed dial.
     fn leave_closed_connection(&self) -> Cause {
         *self.stage.lock() = Stage::Starting;
         let mut directory = self.call.router.directory.lock();
@@ -113,7 +116,7 @@ impl Attempt<'_> {
     /// Monitors the running attempt: its deadline, its connection and its server's state. Resolves, with the cause, only if the attempt
     /// must be cancelled.
     ///
-    /// It also marks the attempt as suspected while its server seems unresponsive, which lets the driver start a hedged request.
+    /// It also marks the attempt as suspected while its server seems unresponsive, which lets the call's retry loop start a hedged request.
     pub(super) async fn supervise(&self) -> Cause {
         let RoutedCall { router, driver, .. } = self.call;
         let is_retry = driver.earlier_attempts().is_some_and(|attempts| attempts.count.is_retry());
@@ -141,7 +144,8 @@ impl Attempt<'_> {
                 driver.set_busy(self.pick.id, false);
             }
             let next_check = next_check.into_iter().chain(self.send_deadline(&stage)).min();
-            // The same task polls the transport just before this future, so a change of stage is seen without a waker.
+            // Resolves when the attempt advances, for example from dialling to sent. It needs no waker: the future that sends the request
+            // changes `stage`, and the same task polls that future just before this one.
             let advanced = poll_fn(|_| if self.stage.lock().is_same(&stage) { Poll::Pending } else { Poll::Ready(()) });
             tokio::select! {
                 biased;
@@ -223,10 +227,10 @@ impl Attempt<'_> {
         since + self.call.router.dial_patience(self.plan().send_within)
     }
 
-    /// Marks the server of an unsent attempt as suspected, that is, as possibly unresponsive.
+    /// Marks this attempt's server as possibly unresponsive, at a point where the request has not been sent yet.
     ///
-    /// Returns `Cause::Avoided` if the call should move, which requires that it may change servers and that an unsuspected server is
-    /// available.
+    /// Returns `Cause::Avoided` to make the call switch to another server, if the call is allowed to switch and some server is not
+    /// suspected of being unresponsive.
     pub(super) fn steer_away(&self) -> Result<(), Cause> {
         self.suspect_server();
         let plan = self.plan();
@@ -242,8 +246,8 @@ impl Attempt<'_> {
 
     /// Returns `Cause::Avoided`, which moves an unsent attempt to another server, if the call has not yet tried some healthy server.
     fn prefer_untried(&self) -> Result<(), Cause> {
-        // If the call has already tried this server and was sent here again, the balancer had no better server for it. A healthy server in
-        // another traffic split does not change that.
+        // If the load balancer has chosen this server although the call had already tried it, there is no better server, so stay.
+        // `best_other_than` might still find a healthy server, but in another traffic split, which the call would not be sent to.
         let has_come_back = self.call.driver.attempts().servers.tried.contains(&self.pick.id);
         if has_come_back
             || !self.plan().leaves_while_unsent()
@@ -285,11 +289,13 @@ impl Attempt<'_> {
         if !self.call.request.to.is_choice() || self.is_listed() { Ok(()) } else { Err(Cause::Avoided) }
     }
 
-    /// Records that the attempt's server reports `service` as not serving. Returns `Cause::Avoided`, which moves the unsent attempt, if
-    /// another server is serving.
+    /// Records that the attempt's server reports `service` as not serving, before the request is sent.
+    ///
+    /// If another server is serving and the call may fail over, returns `Cause::Avoided`, which makes the call switch servers.
     #[cfg(feature = "grpc")]
     pub(super) fn leave_unless_none_serves(&self, service: &str) -> Result<(), Cause> {
-        // Record the report first, so that the next pick does not choose this server again while another server is serving.
+        // Record the `NOT_SERVING` status first, so that the load balancer does not choose this server again while another server is
+        // serving.
         self.call.router.set_serving(self.server(), &format!("/{service}"), false);
         if self.call.alternative_to(&[self.pick.id]) < Fitness::NotServing { Err(Cause::Avoided) } else { Ok(()) }
     }
@@ -331,7 +337,10 @@ impl RoutedCall<'_> {
         alternative < Fitness::Down && (!alternative.is_not_serving() || self.best(any_server) >= Fitness::NotServing)
     }
 
-    /// See [`Picker::remaining`](crate::attempts::Picker::remaining).
+    /// Returns which servers are left for a retry after `failure`, such as a healthy one, only servers that were already tried, or none.
+    ///
+    /// If all servers are unreachable, this may replace `failure` with a "no server" error. See
+    /// [`Picker::remaining`](crate::attempts::Picker::remaining).
     pub(super) fn remaining(&self, failure: &mut FailedAttempt) -> Remaining {
         let (plan, Target::Datacenter(datacenter)) = (self.plan(), self.request.to) else { return Remaining::Tried };
         if failure.class(plan).remedy == Remedy::FindLeader {
@@ -345,8 +354,8 @@ impl RoutedCall<'_> {
         if remaining == Remaining::Tried && self.is_final_in_split(&failure.cause) {
             return Remaining::Nothing;
         }
-        // All servers are down, and time out rather than refuse connections. Report that the datacenter is unavailable. The error of a lost
-        // connection would make Consul's peers retry a read, and each retry would wait for another timeout.
+        // If all servers are down, and time out rather than refuse connections, report "no server" instead of the connection's error. A
+        // Consul node that forwarded this read would retry it after a connection error, and each retry would wait for another timeout.
         let is_harmless = plan.is_repeatable() || failure.cause.is_unsent();
         if remaining == Remaining::Nothing && !failure.cause.is_refused_or_closed() && is_harmless {
             *failure = Cause::NoRoute(NoRoute::NoServer).into();
@@ -358,11 +367,12 @@ impl RoutedCall<'_> {
         remaining
     }
 
-    /// Returns true if a call that a follower has just refused has a reachable server left to ask in this round.
+    /// After a server has rejected the call with "not the leader", returns true if there is a reachable server that has not rejected it
+    /// since the call's last backoff, and so may be the leader.
     fn may_have_unasked_leader(&self) -> bool {
         self.with_choice(&[], |choice| {
-            // A follower is asked twice in a round only if the dials of all other servers have failed meanwhile. Ending the round there
-            // keeps the call from alternating between those dials and that follower without ever pausing.
+            // The same follower is asked twice without a backoff only if the dials of all other servers have failed meanwhile. Return false
+            // then, so that the call backs off. Otherwise it would alternate between those dials and that follower without ever pausing.
             let is_repeated = choice.followers.split_last().is_some_and(|(last, earlier)| earlier.contains(last));
             choice.key.is_none() && !is_repeated && self.best(choice) < Fitness::Follower
         })
@@ -372,8 +382,8 @@ impl RoutedCall<'_> {
         let (datacenter, has_fixed_server) = (self.datacenter(), self.has_fixed_server());
         let best = self.with_choice(&[], |choice| self.router.directory.lock().best_fitness(datacenter, choice, now()));
         let attempts = self.driver.attempts();
-        // Look only at which servers the call has tried. Unlike the choice of the next server, this ignores the call's hash key and its
-        // lists of answered and excluded servers.
+        // Find out whether any server is left that the call has not tried. Unlike the choice of the next server, this ignores the call's
+        // consistent-hashing key, and whether the call has ruled a server out for any other reason.
         let untried = Choice {
             avoid: &attempts.servers.tried,
             protocol: self.connection_kind(),
@@ -402,8 +412,8 @@ impl RoutedCall<'_> {
     /// Returns true if a server that could not forward the call may have been dialling another datacenter, and not its own leader. Waiting
     /// for an election would then not help.
     ///
-    /// The client may not know the real name of its servers' datacenter. So if the error names the address of a listed server, the call
-    /// counts as local whatever datacenter the request names.
+    /// The client may not know the real name of its servers' datacenter. So if the error says that the failed dial went to one of this
+    /// client's own servers, the call was not for another datacenter, whatever datacenter the request names.
     fn may_be_for_other_datacenter(&self, cause: &Cause) -> bool {
         let names_other = datacenter_of(self.request.content.encoded())
             .is_some_and(|named| named.to_str_lossy() != self.datacenter());

@@ -28,7 +28,8 @@ impl Attempt<'_> {
                 self.withdraw(exchange);
             })
         };
-        // Calls to Consul do not move a queued request. Leaving out that branch keeps the future small for their many blocking queries.
+        // Only calls to a user's service switch servers while their request is queued. For calls to Consul, return a future without
+        // `leave_while_unsent`, which saves memory for each of their many blocking queries.
         if self.plan().dialling != Dialling::InBackground {
             return supervised().boxed();
         }
@@ -59,14 +60,16 @@ impl Attempt<'_> {
             {
                 return cause;
             }
-            // Check again later, because another server may become ready at any time.
+            // The request cannot move to another server at present. Try again later, because another server may become ready at any time.
             sleep(SILENCE).await;
         }
         pending().await
     }
 
-    /// Returns true if some other server is healthy and some other server is connected. Without the second condition, the call could give
-    /// up its place in the queue for a dial to a server that is down.
+    /// Returns true if some other server is healthy and some other server is connected.
+    ///
+    /// Without the second condition, a request that is queued on its connection could be taken back only to wait for a dial to a server
+    /// that is down.
     fn has_ready_alternative(&self) -> bool {
         let is_connected = |protocol| self.call.router.directory.lock().has_other_ready(&self.pick, protocol);
         self.call.connection_kind().is_some_and(is_connected)

@@ -39,7 +39,9 @@ use crate::{
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Number of rounds of one read and one write after which the task yields to other tasks.
 const ROUNDS_MAX: usize = 16;
-/// Time that a server is given to accept streams after it has read them, before their delayed `RST_STREAM` frames are sent.
+/// How long to delay the `RST_STREAM` of a cancelled call after the server has read the call's headers.
+///
+/// This gives the server time to hand the stream to its application, because an earlier reset can count as a rapid-reset attack.
 const ACCEPT_TIME: Duration = Duration::from_millis(100);
 /// If the connection's task has not been polled for this long, its single-threaded runtime may have been suspended between two `block_on`
 /// calls.
@@ -95,7 +97,8 @@ impl ConnectionTask {
 
     /// Writes the preface, and waits for the server's SETTINGS.
     pub(super) fn poll_handshake(&mut self, server: &str, cx: &mut Context<'_>) -> Poll<Result<(), Cause>> {
-        // An error can be ignored here, because `poll_turn` repeats the write and reports the error.
+        // An error in writing the HTTP/2 preface can be ignored here, because `poll_turn` tries to write the same bytes again and reports
+        // the error.
         let _preface = self.writer.poll_write(&mut self.io, &mut self.unwritten, cx);
         let _closed = self.poll_turn(cx);
         let session = &self.shared.state.lock().session;
@@ -283,8 +286,9 @@ impl Drop for ConnectionTask {
     }
 }
 
-/// Waits until the server has acknowledged any probe in flight. This future registers no waker, so the connection's task must poll it after
-/// each read.
+/// Waits until the server has acknowledged the `SETTINGS` frame that this client sent in place of a ping, if one is outstanding.
+///
+/// This future registers no waker, so the connection's task must poll it after each read.
 fn acknowledged(shared: &Shared) -> impl Future<Output = ()> {
     poll_fn(|_| if shared.state.lock().session.is_probing() { Poll::Pending } else { Poll::Ready(()) })
 }
@@ -295,8 +299,9 @@ fn acknowledged(shared: &Shared) -> impl Future<Output = ()> {
 async fn release_resets(shared: &Shared) -> Infallible {
     loop {
         poll_fn(|_| if shared.holds_resets.load(Relaxed) { Poll::Ready(()) } else { Poll::Pending }).await;
-        // Wait for any earlier probe to finish, and then send a new probe. Only the acknowledgement of a probe that was sent after the
-        // streams shows that the server has read them.
+        // A probe is a `SETTINGS` frame, which the server acknowledges only after reading all that was sent before it. An outstanding probe
+        // may precede the cancelled streams' headers. So wait for it, and then send a new probe, whose acknowledgement shows that the
+        // server has read those headers.
         acknowledged(shared).await;
         let unaccepted = shared.update(|session| session.unaccepted().inspect(|_| session.probe()));
         if unaccepted.is_some() {
@@ -310,7 +315,8 @@ async fn release_resets(shared: &Shared) -> Infallible {
     }
 }
 
-/// Releases the lock, wakes the callers that can go on, and returns their number.
+/// Releases the lock, and wakes the tasks whose streams have made progress, such as response data or room to send. Returns the number of
+/// tasks woken.
 fn wake_callers(shared: &Shared, mut state: MutexGuard<'_, State>, woken: &mut Vec<Waker>) -> usize {
     swap(woken, state.session.woken());
     let is_over = state.session.refusal().is_some();

@@ -26,7 +26,9 @@ impl Shared {
     }
 }
 
-/// A stream counts as unsent, and can be withdrawn, until the connection's task takes its headers for the next write.
+/// Lets a call take back a request that is still queued on this HTTP/2 connection.
+///
+/// That is possible until the connection's background task moves the request's headers into the bytes that it writes to the socket.
 impl StreamQueue for Shared {
     fn is_unsent(&self, id: u32) -> bool {
         self.state.lock().session.is_unsent(id)

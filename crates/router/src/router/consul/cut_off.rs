@@ -48,8 +48,8 @@ pub(crate) async fn check(inner: &Inner, pick: Pick) {
     let is_denied = leader.is_some_and(|leader| inner.directory.lock().denies_leading(&pick, leader));
     let finding = has_leader(&result).filter(|_| !is_slow && !is_denied);
     if inner.pool.has_silent_write_session(&pick.server) {
-        // This check has used another connection than the writes, whose connection is silent. So its response does not show that those
-        // writes have reached the server.
+        // The connection that carries this client's writes has stopped responding, so `Status.Leader` was sent on a newer connection. Its
+        // reply therefore does not show that the writes have reached the server: record that they may still be in transit.
         inner.directory.lock().write_is_unlimited(&pick, now());
     }
     let is_cut_off = inner.directory.lock().leader_checked(&pick, finding, now());
@@ -61,8 +61,8 @@ pub(crate) async fn check(inner: &Inner, pick: Pick) {
     }
 }
 
-/// A guard that counts a stream as using its server. As with a blocking query, the server gets periodic leader checks while the guard
-/// lives.
+/// A guard that counts a stream as using its server. While the guard lives, the router periodically asks that server whether it still has a
+/// Raft leader, as it does during a blocking query.
 struct InUse<'r>(&'r Inner, Pick);
 
 impl Drop for InUse<'_> {
@@ -87,7 +87,8 @@ impl Inner {
     /// Consul.
     pub(crate) async fn until_stream_moves(&self, server: &Peer, connection: Option<&Liveness>) -> Cause {
         let picked = self.directory.lock().pick_at(&server.datacenter, server.address, now());
-        // The server is not listed any more. It will close the connection itself, which ends the stream.
+        // If the server has already been removed from the router's servers, never resolve. The server will close the connection itself,
+        // which ends the gRPC stream.
         let Ok(mut pick) = picked else { return pending().await };
         self.directory.lock().waits(&mut pick);
         let in_use = InUse(self, pick);

@@ -14,7 +14,8 @@ use crate::{
     router::Attempt,
 };
 
-/// Number of queries in one generation of the cache of indexes. The cache has two generations, so it remembers up to twice as many queries.
+/// Number of stale queries whose latest Raft index is remembered in one hash map. Two maps are kept, and the older is dropped when the
+/// newer is full, so up to twice as many queries are remembered.
 const QUERIES_MAX: usize = 4096;
 
 /// The index of the latest reply to each stale query, by the query's hash, in two generations.
@@ -23,7 +24,7 @@ const QUERIES_MAX: usize = 4096;
 #[derive(Default)]
 pub(crate) struct SeenIndexes([HashMap<u64, Seen>; 2]);
 
-/// The latest reply to a stale query.
+/// What is remembered of the latest reply to a Consul read with `AllowStale`, in order to detect a later reply with older data.
 #[derive(Clone, Copy)]
 struct Seen {
     index: u64,
@@ -105,8 +106,9 @@ impl Attempt<'_> {
             tracing::debug!(server = %self.pick.server, index, "a server lags behind what the caller has seen");
             let has_waited = plan.affinity == Affinity::StickyWatch && !is_second_query;
             call.driver.lags(self.pick.id, has_waited);
-            // Move the lagging server to the end of the list, so that the next query does not start there. The caller's usual server is
-            // moved only if it has failed to catch up during a whole blocking query.
+            // This server's reply is older than what the caller has seen. Move it to the end of the server list, so that the next query
+            // starts elsewhere. Do so only if it is a substitute for an unresponsive server, or has failed to catch up during a whole
+            // blocking query.
             let mut directory = call.router.directory.lock();
             if (has_waited || directory.is_stand_in(&self.pick))
                 && let Some(list) = directory.list_of(&self.pick)
