@@ -14,7 +14,8 @@ thread_local! {
     static LENT: RefCell<Option<Bytes>> = const { RefCell::new(None) };
 }
 
-/// Runs `work`. Meanwhile, [`shared`] can turn a slice of `buffer` into a [`Bytes`] without copying it.
+/// Runs `work`. Meanwhile, [`shared`] can turn a slice of `buffer` into a [`Bytes`] without copying it, if the slice has at least
+/// [`SHARED_BYTES_MIN`] bytes.
 #[inline]
 pub fn lending<T>(buffer: &Bytes, work: impl FnOnce() -> T) -> T {
     let can_lend = buffer.len() >= SHARED_BYTES_MIN && LENT.try_with(|_| ()).is_ok();

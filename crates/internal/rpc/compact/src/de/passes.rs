@@ -79,7 +79,7 @@ pub(super) struct Hints {
     /// `deserialize_any` rounds a `serde_json` number of arbitrary precision to an `f64`, because the type may not have recognized it as a
     /// number in an earlier attempt.
     pub(super) rounds_numbers: bool,
-    /// A number that is not negative goes to `visit_u64`, whichever type was asked for, as in JSON.
+    /// A non-negative number goes to `visit_u64` even if the type has asked for `i8` to `i64`, as in `serde_json`.
     pub(super) prefers_unsigned: bool,
     /// The struct visitors that have refused a map in an earlier attempt, and so get their fields as a list. Such visitors were written for
     /// formats such as bincode.
