@@ -33,11 +33,11 @@ pub(crate) const FIXMAP: u8 = 0x80;
 pub(crate) const FIXLIST: u8 = 0x90;
 pub(crate) const FIXRAW: u8 = 0xa0;
 
-/// Longest raw whose length fits the descriptor.
+/// Maximum length of a MessagePack string ("raw") whose length is stored in its first byte (the `fixstr` format).
 pub(crate) const FIXRAW_BYTES_MAX: usize = 31;
-/// Longest list or map whose length fits the descriptor.
+/// Maximum number of entries of a list or map whose length is stored in its first byte (`fixarray` and `fixmap`).
 pub(crate) const FIXLEN_MAX: usize = 15;
-/// Smallest integer that fits the descriptor.
+/// Smallest integer that MessagePack encodes in a single byte (negative fixint).
 pub(crate) const FIXINT_MIN: i64 = -32;
-/// Largest integer that fits the descriptor.
+/// Largest integer that MessagePack encodes in a single byte (positive fixint).
 pub(crate) const FIXINT_MAX: u64 = 0x7f;

@@ -21,7 +21,7 @@ use serde::ser::{Error, Serialize, Serializer};
 use crate::buffered::{is_buffered, writes_text};
 use crate::shape::{Shape, Shaped};
 
-/// Writes `value` as one raw that contains its encoding.
+/// Encodes `value`, and writes the result as the content of a MessagePack string. A text format such as JSON gets the value itself.
 ///
 /// # Errors
 /// An error of `value` or `serializer`.
@@ -32,7 +32,7 @@ pub fn serialize<T: Serialize + ?Sized, S: Serializer>(value: &T, serializer: S)
     serializer.serialize_bytes(&crate::to_vec(value).map_err(S::Error::custom)?)
 }
 
-/// Reads a value from the raw that contains it; nil is the default.
+/// Reads a MessagePack string, and decodes its content as a `T`. Nil gives the default. A text format such as JSON has the value itself.
 ///
 /// # Errors
 /// An error of the raw or its content.
@@ -46,7 +46,7 @@ pub fn deserialize<'de, T: DeserializeOwned + Default, D: Deserializer<'de>>(des
     deserializer.deserialize_newtype_struct(crate::de::RAW_VALUE, Nested(PhantomData))
 }
 
-/// Returns the shape of such a field, for the derive.
+/// Describes the wire format of a field that is a `T` encoded inside a MessagePack string. The `Wire` derive calls this.
 pub fn shape<T: Shaped>() -> Shape {
     Shape::Nested(T::shape)
 }

@@ -5,10 +5,11 @@ use serde::Deserialize;
 
 use crate::{DecodeError, Decoder, GoStr};
 
-/// Characters of a key that a path shows. A map's keys are the peer's data.
+/// Maximum number of characters of a map key that a decoding error shows in its path, such as `items[3].count`. The peer chooses the keys,
+/// so they may be very long.
 const KEY_CHARS_MAX: usize = 64;
 
-/// One step of a path.
+/// One component of the path that a decoding error reports, such as `items` or `[3]` in `items[3].count`.
 #[derive(Clone, Copy, Debug)]
 pub enum PathStep<'a> {
     /// A field's name, or a map's key.
@@ -54,17 +55,18 @@ pub fn from_slice_with_path<'de, T: Deserialize<'de>>(bytes: &'de [u8]) -> Resul
     }
 }
 
-/// A list or a map that contains the position of the search.
+/// A list or a map that encloses the byte which `path_to` has reached while it walks a message towards an undecodable value.
 struct Container<'a> {
     is_map: bool,
     /// The number of its elements, or of its keys and values.
     parts: usize,
     skipped: usize,
-    /// The message from the latest key on.
+    /// For a map, the message's bytes starting at the key of the entry that is being walked. The error's path shows that key.
     key: &'a [u8],
 }
 
-/// Returns the path of the value that begins at `offset`. The search reads the bytes before it once.
+/// Returns the path, such as `.items[3].count`, from the root of the message `bytes` to the value that begins at `offset`. It reads the
+/// bytes before `offset` once.
 #[cold]
 fn path_to(bytes: &[u8], offset: usize) -> Option<String> {
     let mut open: Vec<Container<'_>> = Vec::new();
@@ -81,7 +83,8 @@ fn path_to(bytes: &[u8], offset: usize) -> Option<String> {
         let mut decoder = Decoder::new(rest);
         decoder.skip().ok()?;
         rest = decoder.remaining();
-        // A container is complete with its last part, and is then a skipped part of its parent.
+        // Count the skipped value in its list or map. If it was the last value there, that container is complete, and counts in turn as a
+        // skipped value of the enclosing container.
         while let Some(parent) = open.last_mut() {
             parent.skipped += 1;
             if parent.skipped < parent.parts {

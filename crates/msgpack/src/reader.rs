@@ -170,9 +170,12 @@ impl<'de> Reader<'de> {
         }
     }
 
-    /// Reads the length that a header announces, as Go does. It tries the family's exact markers first, and then accepts **any** byte that
-    /// has the bits of the family's short form. So a negative fixint in place of a string is read as a string of 64 to 95 bytes, and peers
-    /// see the same error texts as from Go.
+    /// Reads the length of a string or a map whose first byte is `byte`, as Go does. `family` lists the first bytes that this type can
+    /// have.
+    ///
+    /// The bytes that announce an 8, 16 or 32-bit length must match exactly. After those, **any** byte that has the bits of `family.fix`
+    /// (`fixstr` or `fixmap`) is accepted. So a negative fixint in place of a string is read as a string of 64 to 95 bytes, and peers see
+    /// the same error texts as from Go.
     #[inline]
     fn length(&mut self, byte: u8, family: Family) -> Result<usize> {
         Ok(match byte {
@@ -185,7 +188,7 @@ impl<'de> Reader<'de> {
         })
     }
 
-    /// Reads a string's bytes; nil is empty, and the newer binary family is not a string.
+    /// Reads the bytes of a string whose first byte is `byte`. Nil reads as empty, and MessagePack's `bin` formats are an error.
     #[inline]
     pub(crate) fn raw(&mut self, byte: u8) -> Result<&'de [u8]> {
         let len = self.length(byte, RAW)?;
@@ -214,7 +217,7 @@ impl<'de> Reader<'de> {
         Some(raw)
     }
 
-    /// Reads a byte string, from a string or the newer binary family.
+    /// Reads a byte string whose first byte is `byte`. It may be in one of MessagePack's `str` or `bin` formats.
     pub(crate) fn bytes(&mut self, byte: u8) -> Result<&'de [u8]> {
         let len = match byte {
             m::BIN8 => self.u8()?.into(),

@@ -12,7 +12,8 @@ use crate::marked::{self, Unmarked};
 use crate::shape::{Shape, Shaped};
 use crate::{EncodeError, GoStr, UnknownFields, Value};
 
-/// Newtype name of a value whose bytes are written unchanged.
+/// The name with which `Verbatim` calls serde's `serialize_newtype_struct`. It tells this crate's encoder that the content is already
+/// encoded, and must be copied unchanged.
 pub(crate) const VERBATIM: &str = "proconsul_msgpack::Verbatim";
 
 /// Unknown fields of a structure, by key: the type of a field marked `#[wire(rest)]`.
@@ -146,7 +147,7 @@ pub trait KeepsRest: Fields {
     fn rest_mut(&mut self) -> &mut Rest;
 }
 
-/// Writes a structure with its kept fields, sorted by key.
+/// Writes a structure's known fields together with the unknown fields that it preserved when it was decoded, as one map sorted by key.
 ///
 /// # Errors
 /// An error of a field's value or of `serializer`.
@@ -156,17 +157,17 @@ pub fn write_with_rest<T: KeepsRest, S: Serializer>(value: &T, serializer: S) ->
     write_fields(value, Further { rest: value.rest(), is_left_out: |_| false, inner: UnknownFields::NONE }, serializer)
 }
 
-/// Unknown fields to write with a structure.
+/// Fields that a structure's Rust type does not declare, such as those from a newer peer, to be written along with its declared fields.
 pub(crate) struct Further<'a> {
-    /// Further fields of the structure itself.
+    /// The unknown fields to write at the top level of the structure.
     pub(crate) rest: &'a Rest,
-    /// True for a key of `rest` that is not written.
+    /// A filter on the unknown fields in `rest`: a field is omitted from the output if this returns true for its key.
     pub(crate) is_left_out: fn(&[u8]) -> bool,
-    /// Further fields of the structure's parts.
+    /// The unknown fields to write inside the values of the structure's declared fields, such as a nested structure.
     pub(crate) inner: &'a UnknownFields,
 }
 
-/// Writes a structure with further fields, sorted by key.
+/// Writes a structure's declared fields together with the unknown fields in `further`, as one map sorted by key.
 #[inline]
 pub(crate) fn write_fields<T: Fields, S: Serializer>(
     value: &T,
@@ -177,10 +178,11 @@ pub(crate) fn write_fields<T: Fields, S: Serializer>(
     write_merged(T::NAMES, T::ORDER, value.fields_present(), &write_field, further, serializer)
 }
 
-/// Writes the known field with a number.
+/// A callback that writes one declared field of a structure, given the field's index, as an entry of the output map.
 type WriteField<'a, M> = dyn Fn(usize, &mut Entries<'_, M>) -> Result<(), <M as SerializeMap>::Error> + 'a;
 
-/// Merges the known fields with the further ones. It does not depend on the structure's type, so one copy serves all structures.
+/// Writes one map, sorted by key, of a structure's declared fields and its preserved unknown fields. It is not generic over the structure's
+/// type, so one copy of the code serves all structures.
 #[inline(never)]
 fn write_merged<S: Serializer>(
     keys: &[&str],
@@ -191,7 +193,8 @@ fn write_merged<S: Serializer>(
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
     let rest = rest.iter().filter(|(key, _)| !is_left_out(key));
-    // The parts are completed in their encoded form, which a human-readable format does not have.
+    // Unknown fields of nested values are spliced into those values' MessagePack bytes. A format such as JSON has no such bytes, so it
+    // omits these fields.
     let inner = if serializer.is_human_readable() { UnknownFields::NONE } else { inner };
     let mut out = Entries(serializer.serialize_map(Some(fields_present + rest.clone().count()))?, inner);
     let mut rest = rest.peekable();
@@ -208,11 +211,12 @@ fn write_merged<S: Serializer>(
     out.0.end()
 }
 
-/// Adapts a map serializer to the fields of a structure, and adds unknown fields to their values.
+/// A map serializer that accepts a structure's fields. Before it writes a field, it puts back any unknown fields that were found inside
+/// that field's value during decoding.
 struct Entries<'a, M>(M, &'a UnknownFields);
 
 impl<M: SerializeMap> Entries<'_, M> {
-    /// Writes a field whose value is encoded in `known`, with the value's unknown fields.
+    /// Writes the field `key`. Its value is the MessagePack encoding `known`, with the unknown fields `inner` inserted into it.
     #[inline(never)]
     fn write_completed(
         &mut self,
@@ -242,8 +246,9 @@ impl<M: SerializeMap> SerializeStruct for Entries<'_, M> {
     }
 }
 
-/// As [`crate::fields::read_struct`], but keeps unknown fields. Elements of a list beyond its fields are dropped, because they
-/// have no key.
+/// Decodes a structure into `place`, and stores fields that its type does not declare in its [`Rest`].
+///
+/// If the structure is encoded as a list of values by position, surplus values are dropped, because they have no key to be stored under.
 ///
 /// # Errors
 /// An error of a field's type or of the format.

@@ -42,11 +42,12 @@ pub struct Scanner {
     length: Option<Length>,
     /// True once the value's first byte has come.
     begun: bool,
-    /// A key from -32 to -1 is a number, and not the header of a string.
+    /// If true, a map key whose first byte is `0xe0` to `0xff` is an integer from -32 to -1, as the MessagePack specification says. If
+    /// false, it starts a string, as in Go's decoder.
     is_standard: bool,
 }
 
-/// An incomplete length.
+/// The multi-byte length prefix of a string, extension, list or map, of which only some bytes have arrived so far.
 #[derive(Clone, Copy, Debug)]
 struct Length {
     token: Token,
@@ -142,7 +143,8 @@ impl Scanner {
                     [STR16, high, low, ..] => 3 + usize::from(u16::from_be_bytes([high, low])),
                     _ => break,
                 },
-                // As a key, this byte begins a long string. `begin` knows whether a key is due.
+                // This byte is a negative integer as a value, but Go reads it as the start of a string if it is a map key. Leave it to the
+                // slow path, `begin`, which tracks whether a key comes next.
                 _ if byte >= 0xe0 => break,
                 size => usize::from(size),
             };
@@ -159,7 +161,7 @@ impl Scanner {
         at
     }
 
-    /// Handles the first byte of a part.
+    /// Handles the first byte of the next value, list element or map key, which determines what has to be skipped after it.
     #[inline]
     fn begin(&mut self, byte: u8) -> Result<(), DecodeError> {
         self.begun = true;
@@ -179,7 +181,7 @@ impl Scanner {
         Ok(())
     }
 
-    /// Adds a byte to a length. The last one starts the content.
+    /// Appends `byte` to a big-endian length prefix. Once the prefix is complete, starts skipping the bytes or elements that it announces.
     fn grow(&mut self, mut length: Length, byte: u8) -> Result<(), DecodeError> {
         length.value = length.value << 8 | u64::from(byte);
         length.bytes_left -= 1;
@@ -197,10 +199,11 @@ impl Scanner {
     }
 }
 
-/// Returns the length of the first value, if it is complete in a small `chunk` and has only the usual forms.
+/// The scanner's fast path. Returns the size of the first value, if `chunk` is small and contains all of it. Returns `None` at an uncommon
+/// format, such as an extension or a 32-bit length.
 ///
-/// The accepted forms are read alike as keys and as values, and so few bytes cannot nest too deeply. So one count of the outstanding values
-/// replaces the stack of open containers.
+/// The accepted formats have the same size whether they are map keys or values, and so few bytes cannot nest too deeply. So a single count
+/// of the outstanding values replaces the stack of open containers.
 fn usual_length(chunk: &[u8]) -> Option<usize> {
     if chunk.len() > SKIP_DEPTH_MAX {
         return None;

@@ -1,4 +1,4 @@
-//! Encodes values to bytes: the dialect's encoder rules as a serde serializer.
+//! A serde serializer that encodes values as MessagePack, in the same formats as Consul's Go codec.
 
 use serde::ser::{self, Serialize};
 
@@ -452,7 +452,8 @@ impl ser::SerializeMap for Items<'_> {
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<()> {
         let start = self.out.len();
         self.item(key)?;
-        // Go, and so the scanner, skips a key of one negative byte as the header of a long string. The two-byte form is unambiguous.
+        // A map key from -32 to -1 is normally one byte, which Go's decoder (and `Scanner`, which imitates it) mistakes for the start of a
+        // string when it skips the map. So write such a key as a two-byte `int8`.
         if let Some([0xe0..=0xff]) = self.out.get(start..) {
             self.out.insert(start, m::I8);
         }

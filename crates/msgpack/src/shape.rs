@@ -15,7 +15,7 @@ pub trait Shaped {
     /// True for a secret, such as a token or a private key, and for an option, list or map of secrets. Tools that print values hide it.
     const IS_SECRET: bool = false;
 
-    /// Returns its shape, one level deep.
+    /// Returns a description of the type's wire format. Nested types, such as a list's elements, appear as functions that describe them.
     fn shape() -> Shape;
 }
 
@@ -33,7 +33,7 @@ pub enum Shape {
     },
     /// A floating-point number.
     Float {
-        /// 32 or 64.
+        /// The width of the floating-point number in bits: 32 or 64.
         bits: u8,
     },
     /// A string: usually UTF-8, never checked to be.
@@ -50,9 +50,9 @@ pub enum Shape {
     Optional(fn() -> Shape),
     /// Any number of values.
     List(fn() -> Shape),
-    /// Values by text, in order of the keys' bytes.
+    /// A map with string keys, sorted by their bytes. The function describes the values.
     Map(fn() -> Shape),
-    /// Values by keys that are no text: the shapes of key and value.
+    /// A map whose keys are not strings. The first function describes the keys, and the second the values.
     Pairs(fn() -> Shape, fn() -> Shape),
     /// A string from a set of known values, like an enum. Unknown strings are accepted too.
     Words(&'static WordSet),
@@ -67,74 +67,79 @@ pub enum Shape {
     /// One of several structures. A string, such as a config entry's kind, selects the structure, and is encoded before it or as one of its
     /// fields.
     OneOf(&'static OneOf),
-    /// A MessagePack string whose bytes are several encoded values in sequence, which together make up these fields.
+    /// A structure that is encoded as several consecutive MessagePack values inside one MessagePack string. The [`Layout`] gives their
+    /// order, and the function describes the structure's fields.
     Sequence(Layout, fn() -> StructShape),
 }
 
 /// The known values of a string that is used like an enum. Unknown strings are accepted too.
 #[derive(Clone, Copy, Debug)]
 pub struct WordSet {
-    /// Its name.
+    /// The name of this enum-like string type.
     pub name: &'static str,
-    /// Description of the words.
+    /// The documentation of this enum-like string type.
     pub doc: &'static str,
-    /// Each word with its meaning, the most likely first.
+    /// Each known value of the string, with its documentation. The most likely value comes first.
     pub words: &'static [(&'static str, &'static str)],
 }
 
-/// A set of numbers with meanings.
+/// The known values of an integer that is used like an enum, such as a flag or a status code.
 #[derive(Clone, Copy, Debug)]
 pub struct NumberSet {
-    /// Its name.
+    /// The name of this enum-like integer type.
     pub name: &'static str,
-    /// Description of the numbers.
+    /// The documentation of this enum-like integer type.
     pub doc: &'static str,
     /// Each number with its name and meaning.
     pub numbers: &'static [(i64, &'static str, &'static str)],
 }
 
-/// A set of structures, of which a string such as a config entry's kind selects one.
+/// Describes a tagged union: a value is one of several structures, and a string tag, such as the kind of a Consul config entry, says which.
 #[derive(Clone, Copy, Debug)]
 pub struct OneOf {
-    /// Its name.
+    /// The name of the tagged union.
     pub name: &'static str,
-    /// Description of the structures.
+    /// The documentation of the tagged union.
     pub doc: &'static str,
     /// The JSON key of the string that selects the structure. Not every structure has it as a field.
     pub tag: &'static str,
-    /// The structures.
+    /// The variants of the tagged union, one for each value of the tag.
     pub arms: &'static [Arm],
 }
 
-/// One of the structures of a [`OneOf`].
+/// One variant of a tagged union ([`OneOf`]): a value of the tag, and the structure that it selects.
 #[derive(Clone, Copy, Debug)]
 pub struct Arm {
-    /// The string that selects this structure.
+    /// The value of the union's tag that selects this variant, such as `service-defaults`.
     pub word: &'static str,
     /// Description.
     pub doc: &'static str,
-    /// Its shape: [`Shape::Struct`], or a [`Shape::Nested`] that contains one.
+    /// Describes the variant's wire format: a [`Shape::Struct`], or a [`Shape::Nested`] that contains one.
     pub shape: fn() -> Shape,
 }
 
 impl OneOf {
-    /// Returns the structure for a word.
+    /// Returns the variant of this tagged union whose tag has the value `word`.
     pub fn arm(&self, word: &str) -> Option<&Arm> {
         self.arms.iter().find(|arm| arm.word == word)
     }
 }
 
-/// The order of the values in a [`Shape::Sequence`], as Consul encodes its config entries. The *word* is the string with an entry's kind.
+/// The order of the values in Consul's custom encoding of a message that contains config entries ([`Shape::Sequence`]).
+///
+/// An entry's kind, a string such as `service-defaults`, is written before the entry, so that the decoder knows the entry's type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Layout {
-    /// The word for `Entry`, then a map of all fields.
+    /// First the kind string of the config entry in the field `Entry`, then a map of all the message's fields.
     WordThenFields,
-    /// The word for `Entry`, then `Entry`, then a map of the other fields. Without an entry, an empty word takes the place of
-    /// both.
+    /// First the kind string of the config entry in the field `Entry`, then that entry, then a map of the message's other fields. Without
+    /// an entry, an empty string replaces both kind and entry.
     WordEntryFields,
-    /// The number of `Entries`, the word, then a map of all fields. Its field `Kind` is the word for all entries.
+    /// First the number of config entries in the field `Entries`, then the kind string that they share (the field `Kind`), then a map of
+    /// all the message's fields.
     CountWordFields,
-    /// The number of `Entries`, then each entry after its word, then a map of the other fields.
+    /// First the number of config entries in the field `Entries`, then each entry preceded by its kind string, then a map of the message's
+    /// other fields.
     CountEntriesFields,
 }
 
@@ -158,7 +163,7 @@ pub struct FieldShape {
     pub key: &'static str,
     /// Description.
     pub doc: &'static str,
-    /// Its shape.
+    /// Describes the wire format of the field's value.
     pub shape: fn() -> Shape,
     /// Its position when the structure is encoded as a list.
     pub position: usize,
@@ -166,7 +171,7 @@ pub struct FieldShape {
     pub omit_empty: bool,
     /// Written as nil when it is empty.
     pub nil_when_empty: bool,
-    /// Its type is a [secret](Shaped::IS_SECRET).
+    /// True if the field's type is a [secret](Shaped::IS_SECRET), such as a token, which tools must not print.
     pub is_secret: bool,
 }
 
@@ -195,7 +200,7 @@ impl StructShape {
         self
     }
 
-    /// Marks the last field as left out when it is the zero value.
+    /// Records that the most recently appended field is omitted from the encoding when it has its zero value, like Go's `omitempty`.
     #[must_use]
     pub fn omit_empty(mut self) -> Self {
         if let Some(last) = self.fields.last_mut() {

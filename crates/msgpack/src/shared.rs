@@ -13,14 +13,16 @@ use serde::de::DeserializeOwned;
 use crate::error::DecodeError;
 use crate::go_str::INLINE_BYTES_MAX;
 
-/// Length from which a part refers to the buffer. A shorter one is copied: a copy is as cheap as a reference and does not keep
-/// the whole buffer alive. A shorter string is stored inline.
+/// Minimum length at which a decoded string shares the input buffer instead of being copied from it.
+///
+/// For a shorter value, a copy is as cheap as a reference count, and does not keep the whole buffer alive. A shorter string is stored
+/// inline.
 pub const SHARED_BYTES_MIN: usize = INLINE_BYTES_MAX + 1;
 
-/// The buffer that is being read.
+/// The input buffer that [`from_bytes`] is currently decoding. Decoded strings may refer to it instead of copying their bytes.
 struct Parent {
     bytes: Bytes,
-    /// The same buffer, reference-counted for strings; set once a string refers to it.
+    /// The input buffer `bytes` inside an `Arc`, which is the form in which a decoded `GoStr` refers to it. It is created on first use.
     counted: OnceCell<Arc<Bytes>>,
 }
 
@@ -39,13 +41,15 @@ pub fn from_bytes<T: DeserializeOwned>(bytes: &Bytes) -> Result<T, DecodeError> 
     crate::from_slice(bytes)
 }
 
-/// Converts `part` to `Bytes`: a reference to the buffer being read if it lies there, otherwise a copy.
+/// Converts `part` to `Bytes`. The result shares the input buffer of [`from_bytes`] if `part` lies in that buffer and has at least
+/// [`SHARED_BYTES_MIN`] bytes. Otherwise it is a copy.
 pub(crate) fn share(part: &[u8]) -> Bytes {
     let shared = within_parent(part, |parent, at| Some(parent.bytes.slice(at..at.checked_add(part.len())?)));
     shared.unwrap_or_else(|| Bytes::copy_from_slice(part))
 }
 
-/// Returns the buffer being read and the position of `part` in it; `None` if `part` is short or from elsewhere.
+/// If `part` is a slice of the input that [`from_bytes`] is decoding, returns that input and the offset of `part` in it. Returns `None` for
+/// any other slice, or one too short to be worth sharing.
 pub(crate) fn counted(part: &[u8]) -> Option<(Arc<Bytes>, usize)> {
     within_parent(part, |parent, at| {
         let counted = parent.counted.get_or_init(|| Arc::new(parent.bytes.clone()));

@@ -9,7 +9,7 @@ use crate::reader::Reader;
 /// A container that is the last element of its parent does not count, so a chain of single elements may have any depth.
 pub const SKIP_DEPTH_MAX: usize = 10_000;
 
-/// Number of levels stored inline; deeper ones are on the heap.
+/// Number of nested lists and maps that are tracked without allocating while a value is skipped. Deeper nesting is tracked on the heap.
 const INLINE_LEVELS: usize = 8;
 
 /// Content that follows a descriptor byte.
@@ -33,7 +33,7 @@ pub(crate) enum Token {
     Invalid,
 }
 
-/// Returns the content after `byte` at the start of a value.
+/// Classifies the first byte of a MessagePack value: returns which bytes or elements follow it as part of that value.
 #[inline]
 pub(crate) const fn token(byte: u8) -> Token {
     match byte {
@@ -73,8 +73,9 @@ pub(crate) const SIZES: [u8; 256] = {
     sizes
 };
 
-/// Returns the content after `byte` at the start of a string key (see `Reader::length` for the mask), or `None` if no string
-/// begins with it.
+/// Classifies the first byte of a map key that must be a string: returns which bytes follow it, or `None` if it does not start a string.
+///
+/// As in Go's decoder, `0xe0` to `0xff` start a string of 64 to 95 bytes (see `Reader::length`).
 #[inline]
 pub(crate) fn key_token(byte: u8) -> Option<Token> {
     match byte {
@@ -107,17 +108,17 @@ pub(crate) struct Open {
 }
 
 impl Open {
-    /// Starts with one value due.
+    /// Creates the state for skipping exactly one value.
     pub(crate) fn one() -> Self {
         Self::list(1)
     }
 
-    /// Starts with `count` values due.
+    /// Creates the state for skipping `count` consecutive values, such as the elements of a list.
     pub(crate) fn list(count: u64) -> Self {
         Self { top: Level(count), depth: 0, inline: [Level(0); INLINE_LEVELS], heap: Vec::new() }
     }
 
-    /// Starts with `parts` keys and values due, a key first if `parts` is even.
+    /// Creates the state for skipping the rest of a map. `parts` counts its remaining keys plus values, so a key comes first if it is even.
     pub(crate) fn map(parts: u64) -> Self {
         Self { top: Level(parts | MAP_BIT), ..Self::list(0) }
     }
@@ -133,19 +134,21 @@ impl Open {
         self.depth == 0 && self.top.left() == 0
     }
 
-    /// Counts a part whose first byte was read. Each container whose last part this is leaves the stack at once.
+    /// Counts one element, key or value of the innermost list or map as started. Containers that have nothing more to start are popped off
+    /// the stack of open containers at once.
     #[inline]
     pub(crate) fn begin_part(&mut self) {
         self.begin_parts(1);
     }
 
-    /// Returns the number of parts that are due in the innermost container.
+    /// Returns how many elements, or keys plus values, of the innermost list or map have not been started yet.
     #[inline]
     pub(crate) fn parts_left(&self) -> u64 {
         self.top.left()
     }
 
-    /// As [`begin_part`](Self::begin_part), for at most [`parts_left`](Self::parts_left) parts.
+    /// Counts `count` elements, keys or values of the innermost list or map as started, and pops exhausted containers. `count` must not
+    /// exceed [`parts_left`](Self::parts_left).
     #[inline]
     pub(crate) fn begin_parts(&mut self, count: u64) {
         self.top.0 -= count;
@@ -201,7 +204,7 @@ impl<'de> Reader<'de> {
 
     /// Skips one value as Go skips an unknown field: any value, but keys of maps must be strings.
     pub(crate) fn skip_value(&mut self) -> Result<(), DecodeError> {
-        // Most unknown values are scalars.
+        // Fast path: most fields that a decoder skips are numbers or short strings, whose size follows from their first byte.
         if let Token::Content(len) = token(self.peek()?) {
             self.byte()?;
             return self.pass(len.into());
@@ -214,7 +217,7 @@ impl<'de> Reader<'de> {
         self.skip_parts::<false>(Open::one())
     }
 
-    /// Skips all parts that are due.
+    /// Skips the remaining elements, keys and values of the unfinished lists and maps in `open`. Map keys must be strings.
     pub(crate) fn skip_open(&mut self, open: Open) -> Result<(), DecodeError> {
         self.skip_parts::<true>(open)
     }

@@ -4,14 +4,15 @@ use crate::error::Kind;
 use crate::marker as m;
 use crate::reader::{Reader, kind};
 
-/// Largest number of pairs in a map that is changed. Keys are compared with each other, so larger ones are left as they are.
+/// Maximum number of fields of an encoded structure from which default values are removed. The check for duplicate keys is quadratic, so a
+/// larger structure is left unchanged.
 const PAIRS_MAX: u64 = 64;
 
 /// Removes the fields that are nil, false, zero or an empty string from an encoded structure.
 ///
 /// A decoder whose fields have these defaults reads the same value from the result. That saves memory for stored requests, because Go
-/// clients write every field. Returns `None` if nothing can be removed: the bytes are not one map with string keys, a key occurs twice, or
-/// no field has such a value.
+/// clients write every field. Returns `None` if nothing is removed: the bytes are not one map with at most 64 string keys, a key occurs
+/// twice, or no field has such a value.
 ///
 /// Do not use it for structures that distinguish, at their top level, a pointer to zero from nil, or an empty byte string from
 /// none.
@@ -19,7 +20,8 @@ pub fn without_defaults(bytes: &[u8]) -> Option<Vec<u8>> {
     without_defaults_and(&[], bytes)
 }
 
-/// As [`without_defaults`], but also removes the fields of these names, whatever their value.
+/// Removes from an encoded structure the fields in `names`, whatever their value, and the fields that are nil, false, zero or an empty
+/// string. See [`without_defaults`] for the restrictions.
 pub fn without_defaults_and(names: &[&[u8]], bytes: &[u8]) -> Option<Vec<u8>> {
     let mut r = Reader::new(bytes);
     let header = r.byte().ok()?;

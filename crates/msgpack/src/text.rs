@@ -1,7 +1,7 @@
 //! Error texts of Go's codec. Go peers see and match them, so they are part of the protocol and are defined only here.
 //!
-//! Source: go-msgpack as vendored by consul-net-rpc (`msgpack.go`, `decode.go`), Go's `io` and `time`; recorded ones in
-//! golden group `netrpc`.
+//! The texts come from go-msgpack as vendored by consul-net-rpc (`msgpack.go`, `decode.go`), and from Go's `io` and `time`. The golden test
+//! files named `netrpc` contain such texts as recorded from Consul.
 
 use std::borrow::Cow;
 
@@ -12,7 +12,7 @@ use crate::time::TimeError;
 const EOF: &str = "EOF";
 /// The connection ended inside a number, a string or a length.
 const UNEXPECTED_EOF: &str = "unexpected EOF";
-/// A time of no bytes.
+/// Go's error text for a `time.Time` whose binary encoding is empty.
 const TIME_NO_DATA: &str = "Time.UnmarshalBinary: no data";
 /// A time whose first byte is neither 1 nor 2.
 const TIME_VERSION: &str = "Time.UnmarshalBinary: unsupported version";

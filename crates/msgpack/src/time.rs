@@ -17,7 +17,7 @@ const UTC_MINUTES: i16 = -1;
 /// Go keeps the nanosecond in 30 bits.
 const NANOS_MASK: u32 = (1 << 30) - 1;
 const NANOS_MAX: u32 = 999_999_999;
-/// Length of the longest binary form. RFC 3339 is longer.
+/// Maximum length of Go's binary encoding of a `time.Time`. A time as RFC 3339 text is always longer, so the length tells the two apart.
 const BINARY_BYTES_MAX: usize = 16;
 const DAY_SECS: i64 = 86_400;
 
@@ -51,7 +51,7 @@ pub enum TimeError {
     /// No bytes.
     #[error("no bytes")]
     NoData,
-    /// The first byte is neither 1 nor 2.
+    /// The version byte at the start of Go's binary encoding of a `time.Time` is neither 1 nor 2.
     #[error("unknown version")]
     Version,
     /// Too few or too many bytes for the version.
@@ -345,7 +345,8 @@ impl<'de> Visitor<'de> for TimeVisitor {
     }
 }
 
-/// Reads a time from serde's buffer, which holds a binary form as text if its bytes happen to be UTF-8.
+/// Reads a time that serde has buffered, as it does for untagged enums and flattened fields. Go's binary encoding of a time then arrives as
+/// a string if its bytes happen to be valid UTF-8.
 struct BufferedTime;
 
 impl<'de> Visitor<'de> for BufferedTime {
@@ -367,7 +368,8 @@ impl<'de> Visitor<'de> for BufferedTime {
         Ok(Time::ZERO)
     }
 
-    /// Reads the extension -1, in the form of [`crate::buffered::visit_ext`].
+    /// Reads MessagePack's timestamp (extension type -1), which [`crate::buffered::visit_ext`] presents as a map with one entry: the type
+    /// as a `char`, and the extension's bytes.
     fn visit_map<A: MapAccess<'de>>(self, mut ext: A) -> Result<Time, A::Error> {
         let time = match ext.next_entry::<char, &[u8]>() {
             Ok(Some(('\u{ff}', data))) => Time::from_timestamp(data),

@@ -13,7 +13,8 @@ use crate::rest::{Rest, Verbatim};
 use crate::shape::{Shape, Shaped, StructShape};
 use crate::{DEPTH_MAX, GoStr, Value};
 
-/// Unknown fields of a structure, including the unknown fields of inner structures that have no carrier.
+/// The fields of an encoded structure that its Rust type does not declare. This includes the unknown fields of nested structures that
+/// cannot store them themselves.
 ///
 /// A field that is nil or the empty string is left out, because Go reads a missing field as the same. A zero or `false` is kept:
 /// it may be the target of a pointer, which differs from nil.
@@ -26,9 +27,9 @@ pub struct UnknownFields {
 /// One step of a path into a value.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Step {
-    /// To a field of a structure, or to a value of a map.
+    /// Descends into the structure field or map entry with this key.
     Key(GoStr),
-    /// To an element of a list.
+    /// Descends into the list element at this index.
     Index(usize),
 }
 
@@ -36,10 +37,11 @@ impl UnknownFields {
     /// No fields.
     pub const NONE: &'static Self = &Self { own: Rest::new(), below: BTreeMap::new() };
 
-    /// Collects all unknown fields that a value writes, whichever of its parts keeps them. This encodes the value.
+    /// Collects the unknown (undeclared) fields that `value` and the structures nested in it have preserved from decoding. It finds them by
+    /// encoding `value`.
     pub fn within<T: Serialize + Shaped>(value: &T) -> Self {
         let mut all = Self::default();
-        // Neither fails for a value that was decoded.
+        // Errors can be ignored: neither `to_vec` nor `find_unknown` fails for a value that came from the decoder.
         if let Ok(bytes) = crate::to_vec(value) {
             let _ = find_unknown(T::shape(), &bytes, |field| all.add(field));
         }
@@ -50,7 +52,7 @@ impl UnknownFields {
     pub(crate) fn left_to(shape: Shape, bytes: &[u8]) -> Self {
         let mut left = Self::default();
         let mut walk = Walk { path: Vec::new(), enters_keepers: false, found: &mut |field| left.add(field) };
-        // The decoder has read these bytes by the same shape, so they are well-formed.
+        // The error can be ignored: these bytes have already been decoded as the type that `shape` describes, so they are well-formed.
         let _ = walk.value(&mut Reader::new(bytes), shape, false);
         left
     }
@@ -65,7 +67,7 @@ impl UnknownFields {
         self.own.is_empty() && self.below.is_empty()
     }
 
-    /// Returns a field of the structure itself.
+    /// Returns the unknown field `key` at the top level of the structure. Unknown fields of nested structures are not searched.
     pub fn get(&self, key: &str) -> Option<&Verbatim> {
         self.own.get(key.as_bytes())
     }
@@ -80,7 +82,8 @@ impl UnknownFields {
         self.own.insert(key, value);
     }
 
-    /// Returns a copy in which each top-level key has this prefix, for a structure whose names for the same fields have that prefix.
+    /// Returns a copy with `prefix` prepended to each top-level key. Use it to move unknown fields to a structure that names its fields
+    /// differently, such as `ServicePort` for `Port`.
     #[must_use]
     pub fn with_prefix(&self, prefix: &str) -> Self {
         let longer = |key: &GoStr| GoStr::from([prefix.as_bytes(), key].concat());
@@ -169,7 +172,7 @@ pub struct UnknownField<'a> {
     pub key: &'a [u8],
     /// Encoded value of the field.
     pub value: &'a [u8],
-    /// True if that structure, or one around it, keeps the field when it is decoded.
+    /// True if the unknown field survives decoding, because the structure that has it, or an enclosing structure, preserves unknown fields.
     pub is_kept: bool,
 }
 
@@ -232,10 +235,12 @@ fn key<'de>(r: &mut Reader<'de>) -> Result<&'de [u8], DecodeError> {
     r.raw(byte)
 }
 
-/// Walks an encoded value together with its shape, and reports each field that the shape lacks.
+/// Traverses an encoded value alongside the description of its Rust type (a [`Shape`]), and reports each field that the type does not
+/// declare.
 struct Walk<'a> {
     path: Vec<Step>,
-    /// If false, the walk skips inner structures that keep their own unknown fields.
+    /// Whether to descend into nested structures that preserve their unknown fields themselves (`#[wire(rest)]`). If false, their unknown
+    /// fields are not reported.
     enters_keepers: bool,
     found: &'a mut dyn FnMut(&UnknownField<'_>),
 }

@@ -130,7 +130,7 @@ impl<'de> Deserialize<'de> for Value {
 
 #[derive(Clone, Copy)]
 struct ValueVisitor {
-    /// The value comes from [serde's buffer](crate::buffered).
+    /// True if serde has [buffered the value](crate::buffered) and is replaying it, as it does for untagged enums and flattened fields.
     is_buffered: bool,
 }
 
@@ -176,7 +176,10 @@ impl<'de> Visitor<'de> for ValueVisitor {
         self.visit_u32(v.into())
     }
 
-    /// Serde's buffer has a `u8` or a `u32` only for a number that was encoded in a signed form. The unsigned forms arrive as `u64`.
+    /// Reads a small non-negative integer. If serde is replaying buffered input (as for an untagged enum), a `u8` or `u32` means that the
+    /// number had a signed MessagePack format.
+    ///
+    /// The unsigned formats are replayed as `u64`.
     fn visit_u32<E: de::Error>(self, v: u32) -> Result<Value, E> {
         Ok(if self.is_buffered { Value::Int(v.into()) } else { Value::Uint(v.into()) })
     }
@@ -189,8 +192,10 @@ impl<'de> Visitor<'de> for ValueVisitor {
         Ok(Value::F64(v))
     }
 
-    /// In the buffer, a `char` is [the tag of an extension](crate::buffered::visit_ext). It goes to `visit_map` as a [`Value::F32`],
-    /// which nothing else is read as.
+    /// If serde is replaying buffered input (as for an untagged enum), a `char` is [the type of a MessagePack
+    /// extension](crate::buffered::visit_ext), and otherwise it is text.
+    ///
+    /// The type is passed to `visit_map` as a [`Value::F32`], which no other input decodes to.
     fn visit_char<E: de::Error>(self, v: char) -> Result<Value, E> {
         match u8::try_from(v) {
             Ok(tag) if self.is_buffered => Ok(Value::F32(tag.into())),
@@ -215,7 +220,8 @@ impl<'de> Visitor<'de> for ValueVisitor {
     }
 
     fn visit_borrowed_bytes<E: de::Error>(self, v: &'de [u8]) -> Result<Value, E> {
-        // The buffer has a string as bytes if it is not UTF-8.
+        // When serde replays buffered input (as for an untagged enum), a MessagePack string that is not valid UTF-8 arrives as bytes. Turn
+        // it back into a string.
         let is_string = self.is_buffered && std::str::from_utf8(v).is_err();
         Ok(if is_string { Value::Str(share(v).into()) } else { Value::Bytes(share(v)) })
     }
@@ -258,7 +264,8 @@ impl<'de> Visitor<'de> for ValueVisitor {
         }
     }
 
-    /// Reads from a format that does not treat the newtype name specially.
+    /// Reads the value from a deserializer other than this crate's. Such a deserializer does not recognize the special name that `Value`
+    /// passes to `deserialize_newtype_struct`, and so calls this.
     fn visit_newtype_struct<D: Deserializer<'de>>(self, inner: D) -> Result<Value, D::Error> {
         inner.deserialize_any(self)
     }

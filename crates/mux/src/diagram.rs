@@ -24,11 +24,11 @@ pub fn live_id(label: &str) -> String {
 /// Each box describes one of the four ways in which a client can start a connection, such as with a plaintext type byte or a TLS
 /// ClientHello.
 struct Gate {
-    /// What the client sends first.
+    /// The diagram box's title: the first bytes that a client sends to the server port, such as "a ClientHello".
     begins: &'static str,
-    /// How the port then determines the connection's protocol (its route).
+    /// The diagram box's second line: how the server port determines the protocol of a connection that starts with the bytes in `begins`.
     does: &'static str,
-    /// The TLS settings and certificates that this way of connecting depends on.
+    /// The diagram box's footnote: the TLS settings and certificates required of a connection that starts with the bytes in `begins`.
     condition: &'static str,
 }
 

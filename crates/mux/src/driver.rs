@@ -129,8 +129,8 @@ pub struct Settings {
     pub http2_preface: bool,
     /// The server's certificates and its policy for client certificates. With `None`, the port does not support TLS.
     pub tls: Option<Tls>,
-    /// For a port that serves a single route, its row from [`PORTS`](crate::PORTS). With `None`, this is the server port, on which each
-    /// connection selects its route.
+    /// For a port that serves a single protocol, such as a gRPC port, that protocol's entry in [`PORTS`](crate::PORTS). With `None`, this
+    /// is the server port, where each client selects a protocol.
     pub only: Option<&'static Row>,
 }
 
@@ -180,7 +180,7 @@ pub trait Serve: Send + Sync + 'static {
     /// connection.
     fn serve(&self, accepted: Accepted) -> impl Future<Output = Reason> + Send;
 
-    /// Returns the custom protocols that the handler serves in addition to Consul's routes.
+    /// Returns the application's custom protocols, which this handler serves on the same port as Consul's built-in protocols.
     fn own_protocols(&self) -> &[OwnProtocol] {
         &[]
     }

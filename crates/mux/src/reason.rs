@@ -204,7 +204,7 @@ impl Reason {
         self.facts().0
     }
 
-    /// Returns the stage of connections that end for this reason.
+    /// Returns how far a connection that closes for this reason had got: rejected at the start, in its TLS handshake, or being served.
     pub const fn stage(self) -> Stage {
         self.facts().1
     }

@@ -57,7 +57,7 @@ pub enum TlsPolicy {
 /// What a route requires of a connection, in addition to the TLS policy that applies to the whole port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Needs {
-    /// The route has no additional requirement.
+    /// The protocol requires nothing of a connection beyond the TLS policy that applies to the whole port.
     Nothing,
     /// The connection must use TLS. On the server port, such a route has an ALPN name and no type byte.
     Tls,
@@ -79,22 +79,23 @@ pub enum Then {
 /// A row of the route table: a type byte or an ALPN name, and what the port does with a connection that presents it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Row {
-    /// The first byte that selects this row, if there is one.
+    /// The first byte with which a client selects this protocol, if it can be selected by a byte.
     pub byte: Option<u8>,
-    /// The ALPN name that selects this row, if there is one.
+    /// The ALPN name with which a client selects this protocol, if it can be selected by ALPN.
     pub alpn: Option<&'static str>,
-    /// The row's name in metrics, logs and diagrams.
+    /// The protocol's name in metrics, logs and diagrams, such as `raft`.
     pub label: &'static str,
-    /// What the connection must satisfy to use this row.
+    /// What a connection needs in order to use this protocol, such as TLS or a server's certificate.
     pub needs: Needs,
     /// What the port does with the connection.
     pub then: Then,
 }
 
-/// The route table of the server port, which maps Consul's type bytes and ALPN names to routes.
+/// The route table of the server port, which maps a connection's first byte (its type byte) or its ALPN name to a protocol, such as Raft or
+/// net/rpc.
 ///
-/// The rows follow the package `agent/pool` of Consul 1.21, and the golden files `routing*` record Consul's behaviour. The rows with a
-/// type byte come first, in the order of their bytes.
+/// The rows follow the package `agent/pool` of Consul 1.21, whose behaviour is recorded in the test fixtures named `routing*`. The rows
+/// with a type byte come first, in the order of their bytes.
 pub const ROUTES: &[Row] = &[
     row(Some(0), Some("consul/rpc-single"), "rpc", Needs::Nothing, Then::Serve(Route::RpcSingle)),
     row(Some(1), Some("consul/raft"), "raft", Needs::ServerCertificate, Then::Serve(Route::Raft)),
@@ -114,26 +115,27 @@ pub const ROUTES: &[Row] = &[
     ),
     row(None, Some("consul/wan-gossip/packet"), "wan_packet", Needs::Tls, Then::Serve(Route::WanPacket)),
     row(None, Some("consul/wan-gossip/stream"), "wan_stream", Needs::Tls, Then::Serve(Route::WanStream)),
-    // This row is an extension: Consul closes a connection that starts with the HTTP/2 preface. The row applies only if
-    // `Posture::http2_preface` is set.
+    // Serving gRPC to a client that starts directly with the HTTP/2 preface is an extension: Consul closes such a connection. The entry
+    // below applies only if the setting `rpc.http2_preface` is on.
     row(Some(HTTP2_PREFACE[0]), Some(H2), "http2", Needs::Nothing, Then::Serve(Route::InternalGrpc)),
 ];
 
-/// The rows of the gRPC ports. Unlike the server port, each of these ports serves a single route, so no type byte or ALPN name selects
-/// it.
+/// Describes the two dedicated gRPC ports, plaintext and TLS. Unlike the server port, each serves a single protocol, so its entry has no
+/// selecting byte or ALPN name.
 pub const PORTS: &[Row] = &[GRPC_PORT, GRPC_TLS_PORT];
 
-/// The row of the plaintext gRPC port, `ports.grpc`.
+/// Describes the plaintext gRPC port, `ports.grpc`, on which every connection goes to the external gRPC services.
 pub const GRPC_PORT: Row = row(None, None, "grpc_port", Needs::Nothing, Then::Serve(Route::ExternalGrpc));
 
-/// The row of the gRPC port `ports.grpc_tls`, whose connections start with a TLS handshake that `tls.grpc` configures.
+/// Describes the gRPC port `ports.grpc_tls`, on which every connection starts with a TLS handshake that `tls.grpc` configures, and then
+/// goes to the external gRPC services.
 pub const GRPC_TLS_PORT: Row = row(None, None, "grpc_tls_port", Needs::Tls, Then::Serve(Route::ExternalGrpc));
 
-/// Number of rows in [`rows`].
+/// Total number of protocol entries for the server port ([`ROUTES`]) and the gRPC ports ([`PORTS`]).
 #[cfg(feature = "driver")]
 pub(crate) const ROW_COUNT: usize = ROUTES.len() + PORTS.len();
 
-/// Returns all rows: first [`ROUTES`], then [`PORTS`].
+/// Returns the protocol entries of all ports: first the server port's ([`ROUTES`]), then the gRPC ports' ([`PORTS`]).
 pub(crate) fn rows() -> impl Iterator<Item = &'static Row> {
     ROUTES.iter().chain(PORTS)
 }
@@ -156,7 +158,8 @@ const fn row(byte: Option<u8>, alpn: Option<&'static str>, label: &'static str, 
 }
 
 impl Then {
-    /// Returns the route that this step leads to, or `None` if the connection is rejected or must still select a route inside TLS.
+    /// Returns the protocol that is served as a result of this action, or `None` if the connection is rejected or must still select a
+    /// protocol inside TLS.
     ///
     /// The insecure handshake (type byte 7) always leads to [`Route::RpcInsecure`], because no second type byte follows it.
     pub const fn route(self) -> Option<Route> {
@@ -168,17 +171,19 @@ impl Then {
     }
 }
 
-/// Returns the first row that leads to `route`.
+/// Returns the first entry of [`ROUTES`] or [`PORTS`] that selects the protocol `route`. The entry has that protocol's first byte and ALPN
+/// name, if it has any.
 pub fn row_of(route: Route) -> Option<&'static Row> {
     rows().find(|row| row.then.route() == Some(route))
 }
 
-/// Returns the row that a type byte selects. The `P` that starts the HTTP/2 preface is not a type byte, and gives `None`.
+/// Looks up a connection's first byte in [`ROUTES`], the server port's table of protocols. Only Consul's type bytes, 0 to 9, match, so the
+/// `P` of the HTTP/2 preface gives `None`.
 pub fn row_of_byte(byte: u8) -> Option<&'static Row> {
     ROUTES.iter().find(|row| row.byte == Some(byte) && byte <= LAST_TYPE_BYTE)
 }
 
-/// Returns the row of an ALPN name.
+/// Looks up an ALPN name in [`ROUTES`], the server port's table of protocols.
 pub fn row_of_alpn(name: &str) -> Option<&'static Row> {
     ROUTES.iter().find(|row| row.alpn == Some(name))
 }

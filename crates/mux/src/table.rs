@@ -2,24 +2,27 @@
 //! the generated routing diagram use it.
 use crate::{Needs, ROUTES, Row, Then, TlsPolicy, routes::LAST_TYPE_BYTE};
 
-/// A row of [`ROUTES`] as text.
+/// One entry of the server port's table of protocols, [`ROUTES`], formatted for display.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TableRow {
-    /// The row that the other fields describe.
+    /// The original entry of the server port's table of protocols, which the other fields show as text.
     pub row: &'static Row,
-    /// The row's name in metrics, logs and diagrams.
+    /// The protocol's name in metrics, logs and diagrams, such as `raft`.
     pub label: &'static str,
-    /// The first byte that selects the row: a type byte in decimal, or any other byte as a character. Empty if the row has no byte.
+    /// The first byte with which a client selects this protocol: 0 to 9 in decimal, or any other byte as a character. Empty if no byte
+    /// selects it.
     pub byte: String,
     /// The ALPN name, or empty.
     pub alpn: &'static str,
-    /// What the row requires of a connection, in addition to the port's TLS policy. Empty if it requires nothing more.
+    /// What this protocol requires of a connection in addition to the port's TLS policy, such as "a server's certificate". Empty if it
+    /// requires nothing more.
     pub needs: &'static str,
-    /// A description of the protocol that the row selects, or of what else the port does, such as a TLS handshake.
+    /// A description of what the server does with a matching connection: the protocol that it serves, a TLS handshake, or closing the
+    /// connection.
     pub leads_to: &'static str,
 }
 
-/// Returns every row of [`ROUTES`] as text, in its order.
+/// Returns the server port's table of protocols, [`ROUTES`], in order, with each entry formatted for display.
 pub fn table() -> impl Iterator<Item = TableRow> {
     ROUTES.iter().map(|row| TableRow {
         row,
@@ -36,7 +39,7 @@ fn byte_name(byte: u8) -> String {
 }
 
 impl Needs {
-    /// Returns the requirement as text, or an empty string for [`Needs::Nothing`].
+    /// Describes what a protocol requires of a connection, such as "TLS". Returns an empty string for [`Needs::Nothing`].
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Nothing => "",

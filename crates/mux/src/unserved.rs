@@ -1,6 +1,6 @@
-//! Decides how long to keep a connection open if this server has no handler for its route.
+//! Decides how long to keep a connection open if its client has selected one of Consul's protocols for which this server has no handler.
 //!
-//! The goal is that the peer sees the same behaviour as from Consul until it makes a request.
+//! Consul would accept such a connection and wait for a request. So this server also keeps it open, instead of closing it at once.
 use std::time::Duration;
 
 use crate::{Route, Then, routes::HTTP2_PREFACE};
@@ -62,16 +62,17 @@ impl Packets {
 }
 
 impl Unserved {
-    /// Creates the state for a new connection. `then` comes from the row of the route table that the connection has selected.
+    /// Starts tracking a connection whose protocol has no handler on this server. `then` says what the client has asked for: a protocol or
+    /// a TLS handshake.
     pub fn new(then: Then) -> Self {
         Self { then, seen: 0, packets: Packets::default() }
     }
 
-    /// Discards received bytes, and returns true if the connection should stay open.
+    /// Discards bytes received for a protocol that has no handler on this server, and returns true if the connection should stay open.
     ///
-    /// On the Raft, internal gRPC and WAN gossip routes, a peer whose first bytes are valid for the protocol is left waiting for a
-    /// response. A peer that asks for TLS is closed once it has sent a record header. Any other peer is closed as soon as it sends
-    /// data.
+    /// For Raft, internal gRPC and WAN gossip, Consul closes a connection whose first bytes are invalid for the protocol, and so does this.
+    /// A valid peer stays connected, but gets no response. A peer that asks for TLS is closed once it has sent a record header. Any other
+    /// peer is closed as soon as it sends data.
     pub fn receive(&mut self, bytes: &[u8]) -> bool {
         let first = self.seen == 0;
         let start = self.seen.min(HTTP2_PREFACE.len());

@@ -9,11 +9,13 @@ use crate::{
 pub struct Posture {
     /// The TLS handshake is complete, so the bytes being examined are decrypted ones.
     pub inside_tls: bool,
-    /// The server has a certificate, so a client may start with a TLS ClientHello instead of a type byte.
+    /// The server is able to accept a TLS ClientHello in place of the byte that selects a protocol. That takes a certificate and, on
+    /// Consul's server port, a CA.
     pub native_tls: bool,
     /// Plaintext connections are rejected (`verify_incoming`).
     pub require_tls: bool,
-    /// A client may start with the HTTP/2 preface instead of a type byte (`rpc.http2_preface`).
+    /// A client may start directly with the HTTP/2 preface, without first sending the byte with which Consul clients select a protocol
+    /// (`rpc.http2_preface`).
     pub http2_preface: bool,
 }
 
@@ -72,7 +74,7 @@ pub fn by_first_bytes(bytes: &[u8], on: Posture) -> Option<Verdict> {
     }
     match ForeignProtocol::classify(bytes) {
         Some(ForeignProtocol::Tls) if on.inside_tls => Some(Verdict::Refuse(Reason::TlsInTls)),
-        // The bytes start like the HTTP/2 preface but then differ from it, so only the first byte decides.
+        // The bytes start like the HTTP/2 preface but then differ from it. Treat the connection as Consul would, by its first byte alone.
         Some(ForeignProtocol::Http2) if on.http2_preface => Some(by_byte),
         Some(ForeignProtocol::Tls) if on.native_tls => Some(Verdict::NativeTls),
         Some(stray) => Some(Verdict::Refuse(Reason::Stray(stray))),

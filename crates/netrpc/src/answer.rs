@@ -20,23 +20,26 @@ pub trait Encode {
     /// The codec cannot write the value; `out` may then hold a part of the value.
     fn encode(&self, out: &mut Vec<u8>) -> Result<(), EncodeError>;
 
-    /// Appends the value in the compact form of `proconsul-rpc`, or returns false if it has none.
+    /// Appends the value in the compact encoding, which `proconsul-rpc` peers can negotiate in place of MessagePack. Returns false if the
+    /// value must be sent as MessagePack.
     #[doc(hidden)]
     fn encode_compact(&self, _out: &mut Vec<u8>) -> Result<bool, EncodeError> {
         Ok(false)
     }
 
-    /// Fails for a value such as `Some(None)`, which only the compact form carries.
+    /// Fails if the value contains something like `Some(None)`. MessagePack would turn that into `None`, so only the compact encoding of
+    /// `proconsul-rpc` can represent it.
     #[doc(hidden)]
     fn check_no_null_some(&self) -> Result<(), EncodeError> {
         Ok(())
     }
 }
 
-/// Returns true for Consul's structures, which are always sent in Consul's dialect.
+/// Returns true if `T` is one of Consul's message types. Those are always sent as MessagePack, and never in the alternative (compact)
+/// encoding of `proconsul-rpc`.
 ///
-/// The result is a constant, so the compiler leaves the compact encoder out of the vtable of each of Consul's replies. If a compiler names
-/// the types differently, the program is only larger: the encoder also recognizes the dialect's types by itself.
+/// The result is a constant, so the compiler omits the code of that encoding from the vtable of each of Consul's replies. If a compiler
+/// names the types differently, the program is only larger: the compact encoder also recognizes Consul's types by itself.
 #[inline]
 fn is_of_consul<T: ?Sized>() -> bool {
     std::any::type_name::<T>().starts_with("proconsul_structs::")
@@ -62,7 +65,7 @@ impl<T: serde::Serialize + ?Sized> Encode for T {
 /// Encodes a value into a new buffer, as for [`Reply::Encoded`].
 ///
 /// # Errors
-/// The fault that answers a reply that cannot be encoded.
+/// The value cannot be encoded. The `Fault` is the error to send to the caller in place of the reply.
 pub fn encoded(value: &(impl Encode + ?Sized)) -> Result<Bytes, Fault> {
     let mut out = Vec::new();
     value.encode(&mut out).map_err(|error| Fault::unencodable(&error))?;
@@ -97,7 +100,8 @@ impl fmt::Debug for Reply {
 pub enum Answer {
     /// The reply, at once.
     Now(Reply),
-    /// The reply comes later; until then the call is data, not a task.
+    /// The reply will be delivered later, as for a blocking query. Meanwhile the connection stores a small record of the call, and polls no
+    /// future for it.
     Later(Box<dyn Park>),
 }
 
@@ -112,30 +116,34 @@ impl fmt::Debug for Answer {
 
 /// A call that can be parked: it waits for its answer without a task.
 pub trait Park: Send {
-    /// Parks the call. The answer is sent through `to`, exactly once, at any time from now on, from any thread.
+    /// Starts waiting for the call's result, and returns a handle whose drop cancels the call. The result must be sent through `to` exactly
+    /// once, at any later time and from any thread.
     fn park(self: Box<Self>, to: ReplyTo) -> Box<dyn Parked>;
 }
 
-/// The connection's handle of a parked call. Dropping it frees everything that the call waited on.
+/// A connection's handle to a call whose response will be delivered later, such as a blocking query. Dropping the handle cancels the call,
+/// and frees everything that it waited on.
 pub trait Parked: Send {
-    /// Reports that the answer has been written; `ok` is true for a reply, false for an error. A call whose client went is
-    /// dropped without this.
+    /// Reports that the call's response has been written. `ok` is true for a reply, and false for an error. If the client cancels or
+    /// disconnects first, the handle is dropped without this call.
     fn done(self: Box<Self>, ok: bool);
 }
 
-/// Receives answers on behalf of a connection.
+/// Implemented by a connection, so that other tasks can send it the responses to its pending calls.
 pub trait SendAnswer: Send + Sync {
-    /// Accepts the answer of the parked call number `slot`. An answer for a slot that is gone is dropped.
+    /// Hands the connection the response to its pending call with the number `slot`. The response is dropped if that call has been
+    /// cancelled.
     fn send(&self, slot: u64, answer: Result<Bytes, Fault>);
 
-    /// Returns this crate's own connection, which takes more than answers.
+    /// Downcasts to this crate's `Connection`, which also accepts other messages than plain responses, such as the start of a streaming
+    /// call. Other implementations return `None`.
     #[cfg(feature = "tokio")]
     fn as_connection(&self) -> Option<&crate::server::Connection> {
         None
     }
 }
 
-/// Destination of a parked call's answer: a connection and the number of the call.
+/// The address to which a delayed response is sent: a connection, and the number of the pending call on that connection.
 #[derive(Clone)]
 pub struct ReplyTo {
     pub(crate) connection: Arc<dyn SendAnswer>,
@@ -149,7 +157,8 @@ impl ReplyTo {
     }
 }
 
-/// Creates the destination for the call number `slot` of `connection`.
+/// Creates the handle through which another task sends the response to a pending call. `slot` is the number that identifies the call on
+/// `connection`.
 pub fn reply_to(connection: Arc<dyn SendAnswer>, slot: u64) -> ReplyTo {
     ReplyTo { connection, slot }
 }
@@ -160,7 +169,8 @@ impl fmt::Debug for ReplyTo {
     }
 }
 
-/// A parked call that also calls `finish` at its end.
+/// Wraps a call whose response comes later. When the response has been written, it calls the callback `finish` with true for a reply, or
+/// false for an error.
 struct Observed<T, F> {
     inner: T,
     finish: Option<F>,
@@ -197,7 +207,8 @@ impl proconsul_types::Outcome for Answer {
     }
 }
 
-/// Future of a handler: ready in the same turn, or pending and kept by the connection.
+/// The future that a handler returns: either a result that is available immediately, without an allocation, or a boxed future that the
+/// connection polls.
 pub enum HandlerFuture {
     /// The answer, taken by the first poll.
     Ready(Option<Result<Answer, Fault>>),

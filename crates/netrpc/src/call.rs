@@ -1,4 +1,4 @@
-//! One request: header facts and body.
+//! Defines `Call`, a received net/rpc request as a tower service sees it: its method, peer and deadline, and its encoded body.
 use std::{
     fmt,
     net::SocketAddr,
@@ -13,12 +13,14 @@ use proconsul_types::{CallInfo, Secret};
 
 use crate::{extras::Form, header::Additions, metadata::Metadata};
 
-/// What a server knows about a call beside its [`CallInfo`] and its body. A service takes the parts behind a lock without a copy.
+/// Optional data about a received call, in addition to its [`CallInfo`] and its body. Some fields are in a `Mutex` so that a service can
+/// move them out through a shared reference.
 pub(crate) struct CallContext<'c> {
     pub(crate) additions: Option<&'c Additions>,
-    /// The `Metadata` of the header, which is no longer in `additions`.
+    /// The key-value pairs of the request header's `Metadata`. They were moved here from `additions`, so that a service can take them
+    /// without a copy.
     pub(crate) metadata: Mutex<Metadata>,
-    /// The reservation with which the request has arrived while its server's memory was tight.
+    /// The guard of the memory that was reserved for receiving this request, if the server was short of memory at the time.
     #[cfg(feature = "tokio")]
     pub(crate) admission: Mutex<Option<crate::server::memory::Admission>>,
     /// The remote address of the call's connection.
@@ -38,9 +40,9 @@ pub struct Call<'b> {
     pub info: CallInfo,
     /// The argument, one whole msgpack value.
     pub body: &'b [u8],
-    /// Most of Consul's calls have none.
+    /// Optional data about the call, such as the token and metadata from its header. It is `None` for most calls of Consul's methods.
     pub(crate) context: Option<&'b CallContext<'b>>,
-    /// A large buffer in which the body may lie.
+    /// The reference-counted receive buffer, if it is large. If `body` points into it, a handler can retain the body without a copy.
     pub(crate) buffer: Option<&'b Bytes>,
 }
 
@@ -51,17 +53,21 @@ impl<'b> Call<'b> {
         Self { info, body, context: None, buffer: None }
     }
 
-    /// As [`new`](Self::new), for a body that [`body_to_keep`](Self::body_to_keep) may share.
+    /// Creates a call without a token from a reference-counted body, so that [`body_to_keep`](Self::body_to_keep) can return a large body
+    /// without copying it.
     #[inline]
     pub fn shared(info: CallInfo, body: &'b Bytes) -> Self {
         Self { buffer: Some(body).filter(|body| body.len() >= SHARED_BYTES_MIN), ..Self::new(info, body) }
     }
 
-    /// Returns the body for a handler that needs it after the call has returned. A large body is shared with the server's receive
-    /// buffer, because copying 16 MiB would stall the other connections of the thread. A small body is copied.
+    /// Returns the body for a handler that needs it after the call has returned.
+    ///
+    /// A large body that fills most of the server's receive buffer shares that buffer, because copying 16 MiB would stall the other
+    /// connections of the thread. Any other body is copied.
     pub fn body_to_keep(&self) -> Bytes {
         let body = self.body.as_ptr_range();
-        // A shared body keeps the whole buffer alive, so it has to be most of that buffer.
+        // A slice of the receive buffer keeps the whole buffer alive. So avoid the copy only if the body lies in that buffer and fills more
+        // than half of it.
         let can_share = |buffer: &&Bytes| {
             let whole = buffer.as_ptr_range();
             whole.start <= body.start && body.end <= whole.end && self.body.len() > buffer.len() / 2
@@ -96,10 +102,12 @@ impl<'b> Call<'b> {
 
 /// The parts of a call that only the dispatch of `proconsul-rpc` reads.
 pub trait CallExt {
-    /// As [`token`](Call::token), if the token is UTF-8. A token that the connection keeps is neither validated again nor copied.
+    /// Returns the request's authentication token, if it has one that is UTF-8. If the connection has cached the token for reuse across
+    /// requests, it is neither validated again nor copied.
     fn token_text(&self) -> Option<Arc<Secret>>;
 
-    /// Returns the method as the header describes it.
+    /// Returns the method's signature as the client has declared it in the request header: the number of arguments, and which directions
+    /// stream.
     fn form(&self) -> Form;
 
     /// Takes the `Metadata` of the header.
@@ -158,7 +166,8 @@ impl proconsul_types::Call for Call<'_> {
     }
 }
 
-/// A server enters the caller's context while it passes the call to its service.
+/// The server makes the caller's trace context the current one while it passes a call to its service, so a call's trace context is simply
+/// the current one.
 #[cfg(feature = "tokio")]
 impl proconsul_trace::internal::Carrier for Call<'_> {
     #[inline]

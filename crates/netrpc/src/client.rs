@@ -1,4 +1,4 @@
-//! Calls methods of a server over any byte stream: a whole connection (type byte 0) or a yamux stream (byte 4).
+//! A net/rpc client that makes one call at a time over any byte stream, such as a whole TCP connection or one stream of a yamux session.
 pub(crate) mod idle_streams; // streams that wait for their next call
 mod large_reply; // buffers of large replies
 mod multiplexed; // concurrent calls on one connection

@@ -9,7 +9,7 @@ use proconsul_compact::Version;
 pub struct Payload<'a> {
     /// The first part of the body. For a small body, this is the whole body.
     pub start: Cow<'a, [u8]>,
-    /// The further parts of a large body, which a stream may write without a copy.
+    /// The chunks of a large request body that follow `start`. They are reference-counted, so a stream can write them without a copy.
     pub rest: Vec<Bytes>,
     /// The method's signature as the caller knows it, which is sent in the header keys `Arguments` and `Streams`.
     pub form: Form,
@@ -38,8 +38,8 @@ impl<'a> From<&'a [u8]> for Payload<'a> {
 
 /// The argument of a call, which can be encoded for each attempt in the format that the attempt's server supports.
 pub trait Payloads: Send + Sync {
-    /// Returns the encoded argument for a server that has negotiated this version of the compact encoding. `None` stands for a server that
-    /// supports only MessagePack.
+    /// Returns the call's argument, encoded for one server. `compact` is the version of `proconsul-rpc`'s own binary format that the server
+    /// has negotiated, or `None` if it supports only MessagePack.
     ///
     /// # Errors
     /// The value cannot be represented in the encoding that this server supports. The error says why.
@@ -52,7 +52,9 @@ impl fmt::Debug for dyn Payloads + '_ {
     }
 }
 
-/// The shape of a method's signature as the caller knows it. The server may have been built from another version of the service definition.
+/// A summary of an RPC method's signature as the client knows it: the number of arguments, and which directions stream.
+///
+/// It is sent with the request, because the server may have been built from another version of the service definition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Form {
     /// The number of arguments. It is sent in the header key `Arguments`, as a list of two numbers.

@@ -76,7 +76,8 @@ pub(crate) enum TokenUse {
     /// The token, if there is one, applies only to this request, and the server does not cache it.
     #[default]
     Once,
-    /// `KeepToken`: the server may cache the token for the stream's next request.
+    /// The request header has the flag `KeepToken`, which allows the server to cache the request's authentication token for the next
+    /// request on the same stream.
     Keep,
     /// `SameToken`: the request omits its token, and uses the token that the server has cached for the stream.
     Same,
@@ -90,7 +91,8 @@ pub(crate) struct Additions {
     pub(crate) caller: Option<SocketAddr>,
     pub(crate) token: Option<GoStr>,
     pub(crate) token_use: TokenUse,
-    /// The stream's cached token, if this request uses it. The server sets this field when the call starts.
+    /// The authentication token that the server has cached for this request's stream, if the request uses the cache. The server sets this
+    /// field when the call starts.
     pub(crate) kept_token: Option<Arc<Secret>>,
     pub(crate) traceparent: Option<[u8; TRACEPARENT_BYTES]>,
     pub(crate) tracestate: Option<Box<str>>,
@@ -100,7 +102,7 @@ pub(crate) struct Additions {
 }
 
 impl Additions {
-    /// Returns the memory that these keys take.
+    /// Returns the approximate memory, in bytes, of these optional request header fields, including their heap allocations.
     #[cfg(feature = "tokio")]
     pub(crate) fn memory_bytes(&self) -> usize {
         let texts = self.token.as_ref().map_or(0, |token| token.len()) + self.tracestate.as_deref().map_or(0, str::len);
@@ -204,15 +206,15 @@ const CALLER_KEY: &[u8] = b"\xa6Caller";
 const TRACEPARENT_KEY: &[u8] = b"\xabTraceparent";
 const TRACESTATE_KEY: &[u8] = b"\xaaTracestate";
 const TOKEN_KEY: &[u8] = b"\xa5Token";
-/// This constant and the next two contain both the encoded key and its value, `true`.
+/// A MessagePack map entry of the request header: the key `KeepToken` with the value `true`. The next two constants have the same form.
 const KEEP_TOKEN: &[u8] = b"\xa9KeepToken\xc3";
 const SAME_TOKEN: &[u8] = b"\xa9SameToken\xc3";
 #[cfg(feature = "tokio")]
 const TOKEN_KEPT: &[u8] = b"\xa9TokenKept\xc3";
-/// The encoded key, followed by the msgpack marker of a list of two elements.
+/// The request header's key `Arguments` in MessagePack, followed by the first byte of its value, which is a list of two elements.
 const ARGUMENTS_KEY: &[u8] = b"\xa9Arguments\x92";
 const STREAMS_KEY: &[u8] = b"\xa7Streams";
-/// The encoded key, followed by the msgpack marker of a map with a 32-bit length.
+/// The request header's key `Metadata` in MessagePack, followed by the first byte of its value, which is a map with a 32-bit length.
 const METADATA_KEY: &[u8] = b"\xa8Metadata\xdf";
 const HOPS_KEY: &[u8] = b"\xa4Hops";
 
@@ -313,7 +315,10 @@ pub(crate) fn read_usual_response(data: &[u8]) -> Option<(RequestSeq, usize)> {
     Some((RequestSeq(seq), data.len() - rest.len()))
 }
 
-/// As [`read_usual_response`], for the header that also has `TokenKept`.
+/// The fast path for the header of a successful response that ends with `TokenKept: true`, by which the server confirms that it has cached
+/// the request's token.
+///
+/// Returns the sequence number and the header's length, or `None` for any other or incomplete header.
 #[cfg(feature = "tokio")]
 pub(crate) fn read_confirming_response(data: &[u8]) -> Option<(RequestSeq, usize)> {
     let (seq, rest) = read_uint(data.strip_prefix(b"\x84\xa5Error\xa0")?.strip_prefix(SEQ_KEY)?)?;
@@ -363,7 +368,8 @@ pub(crate) struct Written<'a> {
     pub(crate) form: Form,
 }
 
-/// As [`write_request_header`], plus the additions that are set.
+/// Appends a request header: Go's fields `Seq` and `ServiceMethod`, followed by each of proconsul's optional keys that has a value, such as
+/// `Timeout` or `Token`.
 pub(crate) fn write_header_with_additions(
     out: &mut Vec<u8>,
     method: &str,
@@ -473,7 +479,8 @@ pub(crate) struct ExtendedResponse {
     /// True if the server rejected the call before any handler ran. A handler controls only the text of an error, so it cannot forge this
     /// flag.
     pub(crate) not_run: Value,
-    /// True if the server has accepted the request's `KeepToken`.
+    /// True if the server has cached the request's authentication token, as the client asked, so that the stream's next request may omit
+    /// it.
     pub(crate) token_kept: Value,
 }
 
@@ -485,7 +492,8 @@ pub(crate) struct ResponseFlags {
     pub(crate) is_token_kept: bool,
 }
 
-/// As [`write_response_header`], plus `Hops` if there are any, and the flags that are set.
+/// Appends a response header with proconsul's optional keys: `Hops` with the server's trace spans, `TokenKept` if the request's token was
+/// cached, and `NotRun` if no handler ran.
 #[cfg(feature = "tokio")]
 pub(crate) fn write_extended_response(
     out: &mut Vec<u8>,

@@ -35,8 +35,8 @@ pub enum Step<'d> {
         /// The argument, one msgpack value.
         body: &'d [u8],
     },
-    /// The end of this body cannot be found by scanning. Run the method's decoder on `bytes`, and pass the body's length to
-    /// [`Intake::ends_after`].
+    /// The request body's length cannot be determined from its MessagePack structure alone. Run the method's typed decoder on `bytes`, and
+    /// pass the length that it consumed to [`Intake::ends_after`].
     Measure {
         /// The method's index in the method table.
         method: u16,
@@ -89,12 +89,13 @@ struct Partial {
 enum Body {
     /// A scanner follows the msgpack structure; it has seen `scanned` bytes.
     Scanned { scanner: Scanner, scanned: usize },
-    /// The scanner is not used. If `length` is known, the body ends there. Otherwise the method's decoder is run to find the end, as soon
-    /// as more than `seen` bytes have arrived.
+    /// The end of the body is not found by following its MessagePack structure. If `length` is known, the body ends there.
+    ///
+    /// Otherwise the method's typed decoder is run to find the end, as soon as more than `seen` bytes have arrived.
     Odd { seen: usize, length: Option<usize> },
 }
 
-/// Result of looking for the end of a body.
+/// The result of searching the received bytes for the end of a request's body, which is necessary because net/rpc has no length prefix.
 enum Look {
     /// The request's body ends after this many bytes.
     Ends(usize),
@@ -127,7 +128,8 @@ impl Partial {
                 Ok(Scan::Complete { used }) => return Look::Ends(*scanned + used),
                 // This server accepts any method name, so it has no typed decoder that could find the end of the body.
                 Err(error) if methods.mode == Mode::AnyName => return Look::Refused(error.wire_text().as_ref().into()),
-                // The scanner cannot follow this body. The method's decoder produces the error text.
+                // The body is not well-formed MessagePack, or is nested too deeply. Fall back to the method's typed decoder, which produces
+                // the same error text as Go.
                 Err(_) => self.body = Body::Odd { seen: 0, length: None },
             }
         }
@@ -159,7 +161,8 @@ pub struct Intake {
 }
 
 impl Intake {
-    /// Parses `data` from `*at` on, where the last step stopped, and moves `*at` past the used bytes.
+    /// Parses the received bytes `data` from the offset `*at`, and returns what the caller has to do next, such as dispatch a call or wait
+    /// for more bytes. Advances `*at` past the consumed bytes.
     pub fn next<'d>(&mut self, data: &'d [u8], at: &mut usize, methods: &MethodTable) -> Step<'d> {
         let rest = data.get(*at..).unwrap_or_default();
         match &mut self.phase {
@@ -210,7 +213,8 @@ impl Intake {
         self.body(asked, &look, body, at, methods)
     }
 
-    /// Returns the step for a body at the start of `rest`.
+    /// Converts `look`, the result of searching `rest` for the end of a request body, into the caller's next action. A complete body is
+    /// consumed, and returned as a call.
     #[inline]
     fn body<'d>(
         &mut self,
@@ -233,7 +237,8 @@ impl Intake {
         }
     }
 
-    /// Sets the length of the body of [`Step::Measure`].
+    /// Reports the length of the current request's body, after [`Step::Measure`] has asked the caller to find it by running the method's
+    /// decoder.
     pub fn ends_after(&mut self, bytes: usize) {
         if let Phase::Partial(partial) = &mut self.phase
             && let Body::Odd { length, .. } = &mut partial.body
@@ -242,8 +247,8 @@ impl Intake {
         }
     }
 
-    /// Returns the pending call to the incomplete state, because its decoder needs more than the `seen` bytes that the body appeared to
-    /// have.
+    /// Undoes the dispatch of the current request, and waits for more of its body. Use it if the body seemed complete at `seen` bytes, but
+    /// the method's decoder then ran out of input.
     ///
     /// The caller must pass those bytes to [`next`](Self::next) again, together with the bytes that follow.
     pub fn read_on(&mut self, method: u16, seq: RequestSeq, timeout: Option<Duration>, seen: usize) {
@@ -301,8 +306,10 @@ impl Intake {
         &mut self.additions
     }
 
-    /// Updates the stream's cached token from the pending call's header. See [`KeptTokens::apply`](crate::kept_token::KeptTokens::apply)
-    /// for the result.
+    /// Stores, reuses or clears the authentication token that is cached for this stream, as the current request's header asks.
+    ///
+    /// Returns whether the response must confirm that the token was cached, or `None` if the request refers to a cached token but there is
+    /// none.
     #[cfg(feature = "tokio")]
     #[inline]
     pub(crate) fn apply_token(&mut self, tokens: &mut crate::kept_token::KeptTokens) -> Option<bool> {

@@ -15,8 +15,8 @@ use proconsul_types::Secret;
 
 use crate::header::{Additions, TokenUse};
 
-/// Limit on the distinct tokens that the server caches for the streams of one connection. At the limit, it declines to cache further
-/// tokens.
+/// Limit on the distinct authentication tokens that the server caches for one connection, so that requests need not repeat them. At the
+/// limit, it declines to cache further tokens.
 const KEPT_TOKENS_MAX: usize = 16;
 
 /// Limit on the total size of the tokens that the server caches for one connection.
@@ -29,8 +29,8 @@ pub(crate) enum Support {
     #[default]
     Unknown,
     Confirmed,
-    /// The server did not confirm the stream's first `KeepToken`. An unknown header key slows such a server down, so the stream does not
-    /// send `KeepToken` again.
+    /// The server ignored the stream's first request to cache a token (the header key `KeepToken`). An unknown header key slows such a
+    /// server down, so the stream does not ask again.
     Absent,
 }
 
@@ -47,8 +47,8 @@ impl Support {
         if token.is_some() && self != Self::Absent { TokenUse::Keep } else { TokenUse::Once }
     }
 
-    /// Records whether the server confirmed a `KeepToken`. A server that has confirmed once still counts as supporting the feature if it
-    /// declines later.
+    /// Records whether the server agreed to cache the request's authentication token. A server that has agreed once still counts as
+    /// supporting token caching if it declines later.
     pub(crate) fn note(&mut self, is_confirmed: bool) {
         *self = if is_confirmed || *self == Self::Confirmed { Self::Confirmed } else { Self::Absent };
     }

@@ -28,13 +28,14 @@ pub(crate) enum Mode {
 }
 
 impl Mode {
-    /// Returns true for a server of `proconsul-rpc`, whose responses need not equal a Consul server's.
+    /// Returns true if the server hosts an application's own services, defined with `proconsul-rpc`. Its responses then need not be
+    /// identical to a Consul server's.
     #[inline]
     pub(crate) fn has_own_services(self) -> bool {
         matches!(self, Self::OwnServices { .. })
     }
 
-    /// Returns the limit on a body that the user has set.
+    /// Returns the configured maximum size of a request body. Only a `proconsul-rpc` server has this setting.
     #[inline]
     pub(crate) fn body_bytes_max(self) -> Option<usize> {
         match self {

@@ -15,9 +15,9 @@ use serde::de::DeserializeOwned;
 
 use crate::{Answer, Call, Fault, HandlerFuture, MethodTable, Reply, Unknown, methods::Mode};
 
-/// Limit on the memory that [`probe`] may allocate for decoded values.
+/// Limit on the memory that [`probe`] may allocate while it trial-decodes an incomplete request body to detect errors early.
 ///
-/// The probe runs on the connection's thread. Without a limit, 64 KiB of empty structures could decode to 64 MiB, and delay other
+/// That decoding runs on the connection's thread. Without a limit, 64 KiB of empty structures could decode to 64 MiB, and delay other
 /// connections for tens of milliseconds.
 pub const PROBE_MEMORY_BYTES_MAX: usize = 4 * 1024 * 1024;
 
@@ -79,7 +79,7 @@ impl Registry {
         self.methods.rows().iter().zip(&self.handlers).filter_map(|(row, handler)| handler.as_ref().map(|_| row))
     }
 
-    /// Returns the innermost service, for layers to wrap.
+    /// Converts the registry into a tower service that passes each call to its method's handler. Middleware layers can wrap that service.
     pub fn into_service(self) -> Dispatch {
         Dispatch { registry: Arc::new(self) }
     }
@@ -97,7 +97,7 @@ impl Registry {
     }
 }
 
-/// The methods of a [`Registry`] for `proconsul-rpc`.
+/// An extension trait with [`Registry`] functions that only the crate `proconsul-rpc` needs.
 pub trait RegistryExt {
     /// Configures the registry for `proconsul-rpc` services instead of Consul's methods. A body is then in standard MessagePack or the
     /// compact encoding, and has at most `body_bytes_max` bytes.
@@ -118,14 +118,14 @@ impl std::fmt::Debug for Registry {
     }
 }
 
-/// The innermost service: hands a call to its method's handler.
+/// The tower service at the bottom of a server's middleware stack. It passes each call to the handler of the call's method.
 #[derive(Clone, Debug)]
 pub struct Dispatch {
     registry: Arc<Registry>,
 }
 
 impl Dispatch {
-    /// Returns the registry.
+    /// Returns the registry of methods and handlers to which this service dispatches calls.
     pub fn registry(&self) -> Arc<Registry> {
         Arc::clone(&self.registry)
     }
@@ -148,7 +148,7 @@ impl<'b> tower_service::Service<Call<'b>> for Dispatch {
     fn call(&mut self, call: Call<'b>) -> HandlerFuture {
         match self.registry.handler(call.info.method_index) {
             Some(handler) => handler.handle(call),
-            // The method is in the table, but this registry has no handler for it. The caller gets the error for an unknown method.
+            // The method's name is known, but no handler was registered for it. The caller gets the same error as for an unknown method.
             None => {
                 let name = call.info.method.name.as_bytes();
                 HandlerFuture::ready(Err(Fault::closing(Unknown::Method.text(name))))

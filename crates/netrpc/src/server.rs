@@ -127,11 +127,12 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// Raises yamux's limit on buffered responses. At its default, yamux would reset streams in situations where the server only needs to
-    /// delay their calls.
+    /// Raises yamux's limit on buffered response bytes, unless the user has set it below the default. At the default, yamux would reset
+    /// streams where the server only needs to delay their calls.
     ///
-    /// Except for Consul's methods, the limit is removed, so that the reply of a handler that has run is never discarded. Memory stays
-    /// limited because unsent replies delay the connection's new calls, so only handlers that are already running can add replies.
+    /// For Consul's methods, the new limit is [`CONSUL_BACKLOG_BYTES`]. For any other server it is `usize::MAX`, so that the reply of a
+    /// handler that has run is never discarded. Memory stays limited because unsent replies delay the connection's new calls, so only
+    /// handlers that are already running can add replies.
     fn with_room_for_responses(self, methods: &MethodTable) -> Self {
         self.with_backlog(if methods.mode == Mode::Consul { CONSUL_BACKLOG_BYTES } else { usize::MAX })
     }
@@ -220,7 +221,7 @@ impl<S> Server<S> {
         self.registry.methods()
     }
 
-    /// Returns the entries of the method table that have a handler.
+    /// Returns the descriptions of the RPC methods for which this server has a handler.
     pub fn served(&self) -> impl Iterator<Item = &'static MethodRow> {
         self.registry.served()
     }

@@ -20,7 +20,7 @@ pub struct Configuration {
     pub servers: Vec<Server>,
 }
 
-/// Change of one server.
+/// A Raft membership change, which adds, updates, demotes or removes a single server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     /// Adds the server, or updates the address of the server with its id, and promotes it if it is to be a voter. It

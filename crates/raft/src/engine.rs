@@ -35,11 +35,12 @@ const NEVER_MS: u64 = 365 * 24 * 3600 * 1000;
 #[derive(Clone)]
 pub(crate) struct Adapter(
     Arc<Node>,
-    /// The index up to which the engine has decided to compact the log.
+    /// The log index up to which openraft has asked for entries to be purged.
     WatchReceiverOf<Types, u64>,
 );
 
-/// Starts the engine of a server whose committed entries are applied. Returns it with the task that compacts its log.
+/// Starts openraft for a server that has already applied its committed entries. Returns the openraft handle, and the future that compacts
+/// the server's log.
 pub(crate) async fn start(node: &Arc<Node>) -> io::Result<(Engine, impl Future<Output = ()> + use<>)> {
     let config = Config {
         enable_tick: false,
@@ -55,8 +56,8 @@ pub(crate) async fn start(node: &Arc<Node>) -> io::Result<(Engine, impl Future<O
         snapshot_policy: SnapshotPolicy::Never,
         // Only the module `compaction` drops entries.
         max_in_snapshot_log_to_keep: u64::MAX,
-        // Each commit takes one slot in this channel. If it filled up behind a slow state machine, the engine would
-        // block.
+        // Each commit takes one slot in openraft's channel to its state machine task. If that channel filled up behind a slow state
+        // machine, openraft's main loop would block.
         state_machine_channel_size: Some(PROPOSALS_MAX as u64 * 2),
         max_payload_entries: BATCH_ENTRIES_MAX,
         backoff: Some(format!("{}ms", node.timing.step.as_millis().max(1))),

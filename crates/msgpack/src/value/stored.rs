@@ -15,15 +15,18 @@ use serde::de::{Deserialize, Deserializer};
 use super::Value;
 use crate::rest::Verbatim;
 
-/// Levels of a value that are decoded. The rest of [`crate::DEPTH_MAX`] is for the structures around it.
+/// Nesting depth up to which a [`Value`] in committed data is decoded. Anything deeper stays encoded. The rest of [`crate::DEPTH_MAX`] is
+/// left for the structures that contain the value.
 const DECODED_DEPTH_MAX: u16 = 160;
 
-/// A value that is kept encoded is a list of this marker and the encoded bytes. No peer can forge the marker, because decoding never
-/// produces a [`Value::F32`].
+/// Marks a subtree that was too deeply nested to decode, which is stored as `Value::List([ENCODED, Value::Bytes(encoding)])`.
+///
+/// No peer can forge the marker, because decoding never produces a [`Value::F32`].
 const ENCODED: Value = Value::F32(f32::MAX);
 
 thread_local! {
-    /// Number of values that are open; `None` outside [`decoding_stored`].
+    /// The nesting depth of the [`Value`] that this thread is decoding. It is `None` outside [`decoding_stored`], where depth is not
+    /// tracked here.
     static DEPTH: Cell<Option<u16>> = const { Cell::new(None) };
 }
 
@@ -49,7 +52,7 @@ pub fn decoding_stored<T>(decode: impl FnOnce() -> T) -> T {
     decode()
 }
 
-/// True within [`decoding_stored`].
+/// Returns true while this thread runs [`decoding_stored`], which relaxes the decoder's limits for data such as committed Raft log entries.
 pub(crate) fn is_decoding_stored() -> bool {
     DEPTH.get().is_some()
 }

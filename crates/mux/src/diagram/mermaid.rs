@@ -33,7 +33,8 @@ fn edges(out: &mut String, row: &TableRow) -> fmt::Result {
     let label = row.label;
     let sure = if row.row.needs == Needs::ServerCertificate { ", a server's certificate" } else { "" };
     match row.row.then {
-        // These rows start a TLS handshake, which already has a node in the flowchart. Link each row to that node only.
+        // Type bytes 3 and 7 start a TLS handshake, and the Mermaid diagram already has a node for each of those handshakes. Draw a single
+        // edge between that node and the type byte's node.
         Then::StartTls(TlsPolicy::Verify) => return writeln!(out, "  route_{label} --- tls"),
         Then::StartTls(TlsPolicy::Insecure) => return writeln!(out, "  insecure --> route_{label}"),
         Then::Serve(_) | Then::Retired => {}

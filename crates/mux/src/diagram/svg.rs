@@ -6,7 +6,8 @@ use crate::{Needs, TableRow, Then, table};
 const WIDTH: u32 = 1080;
 const MARGIN: u32 = 16;
 
-/// The four ways in which a connection can start, with their element ids. They are drawn side by side above the table.
+/// The four boxes near the top of the SVG routing diagram, from left to right, each with the suffix of its SVG id. Each shows one way to
+/// start a connection, such as a TLS ClientHello.
 const GATES: [(&str, &Gate); 4] =
     [("plain", &PLAIN), ("tls", &TYPE_BYTE), ("native", &NATIVE), ("insecure", &INSECURE)];
 const ACCEPT_TOP: u32 = 16;
@@ -15,7 +16,9 @@ const GATE_TOP: u32 = 86;
 const GATE_HEIGHT: u32 = 92;
 const GATE_GAP: u32 = 12;
 
-/// The layout of the route table. Its columns are the type byte, the ALPN name, an arrow with a live count, and the destination.
+/// Pixel positions and sizes for the table in the SVG routing diagram, which has one row for each protocol.
+///
+/// Its columns are the connection's first byte, the ALPN name, an arrow labelled with the number of connections, and the handler.
 const ROWS_TOP: u32 = 262;
 const ROW_HEIGHT: u32 = 40;
 const BOX_HEIGHT: u32 = 32;
@@ -24,7 +27,8 @@ const NAME_X: u32 = 140;
 const ARROW_X: u32 = 372;
 const BOX_X: u32 = 512;
 
-/// Colours for light and dark schemes. The class names are unlikely to clash with the classes of a page around the picture.
+/// The CSS of the SVG routing diagram, for light and dark schemes. The prefix `rt` keeps its classes from clashing with those of a page
+/// that embeds the diagram.
 const STYLE: &str = "\
 .rt{--rt-ink:#1f2328;--rt-dim:#59636e;--rt-line:#8c959f;--rt-fill:#f6f8fa;--rt-tls:#ddf4ff;--rt-server:#fff8c5;--rt-live:#1a7f37}
 @media(prefers-color-scheme:dark){.rt{--rt-ink:#e6edf3;--rt-dim:#9198a1;--rt-line:#656c76;--rt-fill:#161b22;--rt-tls:#0c2d4d;\
@@ -95,8 +99,8 @@ fn gates(out: &mut String) -> fmt::Result {
             text(out, "rt-dim", x + 10, GATE_TOP + 61 + 16 * line as u32, &words)?;
         }
         writeln!(out, "</g>")?;
-        // Draw an arrow from this box to the column that selects the route: the type byte or the ALPN name. The box for type byte 7
-        // gets no arrow, because it always leads to the same row.
+        // Draw an arrow from the box just drawn, which shows one way to start a connection, down to the table column that then selects the
+        // protocol: "byte" or "ALPN name". The `insecure` box gets no arrow, because such a connection has only one possible protocol.
         let (to, below) = match id {
             "native" => (NAME_X + 90, ROWS_TOP - 36),
             "insecure" => continue,
@@ -144,7 +148,7 @@ fn rect(out: &mut String, x: u32, y: u32, width: u32, height: u32) -> fmt::Resul
     writeln!(out, "<rect x=\"{x}\" y=\"{y}\" width=\"{width}\" height=\"{height}\" rx=\"6\"/>")
 }
 
-/// Writes a text element, unless the text is empty.
+/// Writes an SVG `<text>` element that shows `words`, unless `words` is empty.
 fn text(out: &mut String, class: &str, x: u32, y: u32, words: &dyn Display) -> fmt::Result {
     let words = words.to_string().replace('&', "&amp;").replace('<', "&lt;");
     if words.is_empty() {

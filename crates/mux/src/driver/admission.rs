@@ -37,7 +37,8 @@ use crate::{
     routes::{HTTP2_PREFACE, row_of_byte},
 };
 
-/// Maximum number of connections that have not selected a route yet, on a [`Port`](crate::Port) or a `proconsul-rpc` server.
+/// Maximum number of connections whose protocol is still unknown, for example during a TLS handshake, on a [`Port`](crate::Port) or a
+/// `proconsul-rpc` server.
 ///
 /// A connection beyond this number evicts the oldest of them, even if the process has file descriptors to spare.
 pub const UNFINISHED_HANDSHAKES_MAX: usize = 10_000;
@@ -179,8 +180,8 @@ impl Admission {
     async fn displace(&self, entry: Arc<Entry>, setting: &str) -> bool {
         entry.note(format!("it had sent no request when the server reached `{setting}`"));
         let connection = self.multiplexed(&entry);
-        // A connection that was handed to a route's handler may outlive its task, so the loop below does not wait for such a
-        // connection.
+        // Decide whether to wait for the evicted connection's task to end. That frees the socket of a gRPC or yamux connection, or of one
+        // whose protocol is still unknown. Any other socket may have been handed to the application, so waiting would not help.
         let ends_with_task = connection.is_some() || entry.row().is_none();
         match &connection {
             Some(connection) => {
@@ -268,7 +269,8 @@ impl Admission {
         }
         let open = registry.len();
         let mut arrivals = self.arrivals.lock();
-        // Prune closed and used connections only once they dominate the queue, so that the cost of the scan is amortized.
+        // Remove connections that have closed or sent a request from the eviction candidates. Do so only once they are the majority of
+        // `arrivals`, so that the cost of the scan is amortized.
         if arrivals.len() > 2 * open + 64 {
             arrivals.retain(|newcomer| self.silent(&newcomer.entry).is_some());
         }

@@ -38,7 +38,8 @@ impl<IO: AsyncWrite + Unpin> AutoFlush<IO> {
         Poll::Ready(Ok(()))
     }
 
-    /// Like [`poll_drain`](Self::poll_drain), but also stores the writer's waker while the flush is pending.
+    /// Flushes the inner stream on behalf of a writing task. While the flush is pending, it stores that task's waker, so that a reader
+    /// which completes the flush can wake the writer.
     fn poll_drain_for_writer(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let drained = self.poll_drain(cx);
         self.writer = drained.is_pending().then(|| cx.waker().clone());

@@ -33,8 +33,10 @@ impl<H: Serve> ConsulRules<H> {
         Self { settings, registry, handler, reserved: Clients::default() }
     }
 
-    /// Returns the capacity reserved for Raft, if there is any and this listener is the server port. In that case the accept loop runs
-    /// on a runtime that is dedicated to Raft.
+    /// Returns the runtime, connection slots and file descriptors that are set aside for Raft traffic, if there are any and this is the
+    /// server port.
+    ///
+    /// In that case the accept loop runs on a runtime that is dedicated to Raft.
     pub(super) fn lane(&self) -> Option<&Reserve> {
         self.registry.reserve.as_ref().filter(|_| self.settings.only.is_none())
     }
@@ -52,8 +54,8 @@ impl<H: Serve> Admit for ConsulRules<H> {
         let touches_reserve = registry.reserve.as_ref().zip(io.tcp()).is_some_and(|(it, tcp)| it.is_touched_by(tcp));
         let mut slot = if touches_reserve { None } else { clients.take(peer.ip(), reloaded.unwrap_or(limit)) };
         let mut placement = Placement::Client;
-        // Another server may exceed the ordinary limits by using a reserved slot. Such a connection gets no handle to the RPC runtime,
-        // so it is closed later unless it selects the Raft route.
+        // A connection from another server of the cluster may exceed the ordinary limits, by taking one of the slots set aside for Raft.
+        // `calls: None` marks such a connection, which is closed later if its protocol turns out not to be Raft.
         if let Some(reserve) = self.lane().filter(|reserve| reserve.is_server(peer.ip())) {
             placement = Placement::Server { calls: slot.is_some().then(|| reserve.calls.clone()) };
             slot = slot.or_else(|| self.reserved.take(peer.ip(), RESERVED_CONNECTIONS_PER_SERVER));

@@ -24,7 +24,7 @@ const READ_AHEAD_BYTES: usize = 1024;
 /// Maximum length of the method name in a connection's first HTTP/1 request.
 const HTTP_METHOD_BYTES_MAX: usize = 64;
 
-/// Reason of a failed detection or handshake, with details.
+/// The reason why a new connection's protocol could not be determined, or its TLS handshake failed, with details for the log.
 #[derive(Debug)]
 pub(super) struct Failed {
     pub(super) reason: Reason,
@@ -34,11 +34,13 @@ pub(super) struct Failed {
 /// The protocol that a client has selected with its first bytes or its ALPN name.
 #[derive(Clone, Copy, Debug)]
 pub enum Choice {
-    /// A row of Consul's route table, or the row of a port with a single route. The row may call for a TLS handshake.
+    /// One of Consul's built-in protocols, as described by this entry of `ROUTES` or, on a gRPC port, of `PORTS`. The entry may call for a
+    /// TLS handshake first.
     Row(&'static Row),
     /// The listener's custom protocol with this index. Its handler receives the stream from the first byte.
     Own(usize),
-    /// The listener's custom protocol with this index, selected by a type byte. Its handler does not receive that byte.
+    /// The listener's custom protocol with this index, which the client has selected by sending one identifying byte first. The handler
+    /// does not receive that byte.
     TypeByte(usize),
     /// The listener's custom protocol with this index, which is HTTP/1. If the port requires TLS, a plaintext client gets an HTTP error
     /// response before the close.
@@ -50,7 +52,8 @@ pub enum Choice {
 }
 
 impl Choice {
-    /// Looks up a connection's first bytes in Consul's route table. Returns `None` if more bytes are needed.
+    /// Determines which of Consul's built-in protocols a connection's first bytes, `ahead`, select. Returns `None` if more bytes are
+    /// needed.
     pub fn by_table(ahead: &[u8], on: Posture) -> Option<Self> {
         Some(match by_first_bytes(ahead, on)? {
             Verdict::Serve(_) | Verdict::StartTls(_) | Verdict::Refuse(Reason::Retired) => {

@@ -120,7 +120,8 @@ pub enum Cause {
     /// The handshake succeeded without an agreed ALPN name.
     #[error("the server agreed on no ALPN name")]
     NoAlpn,
-    /// The route cannot be selected in the requested way, for example by ALPN if it has no ALPN name. Nothing was sent.
+    /// The dial's options cannot select the requested protocol on the server's port, for example ALPN for a protocol without an ALPN name.
+    /// The text names what is missing. Nothing was sent.
     #[error("the route has no {0}")]
     NoWay(&'static str),
 }
@@ -154,8 +155,8 @@ impl fmt::Display for Step {
     }
 }
 
-/// Returns the words with which the error message names the failed step. An unreachable route is detected before name resolution
-/// starts, so it is reported as "dialling".
+/// Returns the words with which the error message names the failed step. Options that cannot select the protocol are detected before name
+/// resolution starts, so that failure is reported as "dialling".
 fn activity(step: Step, cause: &Cause) -> String {
     if matches!((step, cause), (Step::Resolve, Cause::NoWay(_))) { "dialling".into() } else { step.to_string() }
 }

@@ -1,4 +1,4 @@
-//! Detects a connection's route and calls its handler.
+//! Detects which protocol an accepted connection carries, such as Raft, net/rpc or gRPC, and calls that protocol's handler.
 #[cfg(feature = "tls")]
 mod over_tls; // detects the route of a connection that starts a TLS handshake
 
@@ -123,7 +123,8 @@ impl<R: PortRules> Dispatcher<R> {
             (Ok(accepted), _) if accepted.route == Route::Raft => guard.end(Box::pin(self.rules.serve(accepted)).await),
             (Ok(_), None) => guard.end(Reason::TooManyConnections),
             (Ok(mut accepted), Some(calls)) => {
-                // If the move fails, the socket stays registered with this runtime, and still works.
+                // Register the socket with the I/O driver of the runtime that serves RPCs. If that fails, it stays registered with the
+                // current runtime, and still works.
                 let _ = accepted.io.move_to(&calls);
                 // Dropping a `JoinSet` aborts its tasks. So if an operator kills the current task, the task on the other runtime is
                 // aborted too.

@@ -25,10 +25,10 @@ use crate::{
 /// Maximum length in bytes of the text that [`Entry::note`] stores for a connection.
 pub const NOTE_BYTES_MAX: usize = 256;
 
-/// Label of a connection whose route is not known yet.
+/// The label that logs and listings show in place of a protocol's name while a connection's protocol has not been detected yet.
 pub const DETECTING: &str = "detecting";
 
-/// The value of `Entry::row` while the connection's route is unknown.
+/// The sentinel that a connection's entry stores in place of its protocol's table index while the protocol has not been detected yet.
 const NO_ROW: u8 = u8::MAX;
 
 /// The record of one connection: its peer, route and byte counts.
@@ -215,7 +215,7 @@ pub trait EntryExt {
     /// Records that the current TLS settings would reject this client if it connected again.
     fn distrust(&self);
 
-    /// Returns true after [`distrust`](Self::distrust).
+    /// Returns true if the client has been marked, with [`distrust`](Self::distrust), as one that the reloaded TLS settings would reject.
     fn is_distrusted(&self) -> bool;
 }
 

@@ -7,7 +7,8 @@ use std::{
 
 use crate::Reason;
 
-/// Maximum number of records in one peer's history of closed connections. Each record covers one combination of route and reason.
+/// Maximum number of records in one peer's history of closed connections. Connections with the same protocol and the same close reason
+/// share one record.
 pub const CLOSES_PER_PEER_MAX: usize = 16;
 
 /// Maximum number of peers in the history of closed connections. When it is full, the peer whose latest close is the oldest is evicted.

@@ -7,7 +7,9 @@ use tokio::{io::AsyncReadExt, time::timeout};
 use super::{Entry, Stream};
 use crate::{Reason, Row, unserved::Unserved};
 
-/// Reads and discards input until the peer makes a request, exceeds its route's idle timeout, or closes the connection.
+/// Keeps open a connection whose protocol has no handler on this server, discarding its input, and returns the reason why it ended.
+///
+/// It ends when the peer sends something that [`Unserved::receive`] rejects, exceeds the protocol's idle timeout, or disconnects.
 ///
 /// `limit` is the handshake timeout. It applies only to a peer that has asked for TLS from a server without a certificate.
 pub(super) async fn hold(row: &'static Row, mut io: Stream, limit: Duration, entry: &Entry) -> Reason {

@@ -19,16 +19,16 @@ pub(crate) const LINGERING_CLOSE_BYTES_MAX: usize = 64 * 1024;
 #[cfg(feature = "tls")]
 const AFTER_CERTIFICATE_ALERT: (Duration, usize) = (Duration::from_secs(5), 1 << 20);
 
-/// Writes `answer`, shuts down the write side, and discards input until the client closes. The whole exchange is limited to
-/// [`LINGERING_CLOSE_MAX`].
+/// Writes `answer`, shuts down the write side, and discards input until the client closes. It gives up after [`LINGERING_CLOSE_MAX`], or
+/// after 64 KiB of input.
 ///
 /// Closing a socket with unread data would send a TCP reset, which could make the client lose `answer`.
 pub async fn close<IO: AsyncRead + AsyncWrite + Unpin>(io: IO, answer: &[u8]) {
     close_within(io, answer, (LINGERING_CLOSE_MAX, LINGERING_CLOSE_BYTES_MAX)).await;
 }
 
-/// Like `close`, but with larger limits, for a client whose certificate was rejected. `alert` is the part of the TLS alert that has not
-/// been sent yet.
+/// Closes the connection of a client whose certificate was rejected. Sends `alert`, the unsent rest of the TLS alert, and then discards
+/// input for up to 5 s or 1 MiB so that the client can read it.
 #[cfg(feature = "tls")]
 pub(super) async fn close_after_certificate_alert<IO: AsyncRead + AsyncWrite + Unpin>(io: IO, alert: &[u8]) {
     close_within(io, alert, AFTER_CERTIFICATE_ALERT).await;

@@ -22,17 +22,21 @@ use crate::{
 pub enum OwnProtocol {
     /// The first byte of the connection, or the first byte inside TLS after type byte 3.
     TypeByte(u8),
-    /// An ALPN name, which the TLS settings must offer. The client always needs a certificate.
+    /// An ALPN name, which the TLS settings must offer. A client that selects a protocol by ALPN needs a certificate even if
+    /// `verify_incoming` is off.
     Alpn(&'static str),
 }
 
-/// The row under which the registry lists the connections of all custom protocols. It is not in the route table, so its `then` is never
-/// used.
+/// A placeholder description under which the connection registry lists all connections of an application's custom protocols, with the label
+/// `own`.
+///
+/// It is never used to dispatch a connection, so the value of `then` does not matter.
 pub(super) const OWN_ROW: Row =
     Row { byte: None, alpn: None, label: "own", needs: Needs::Nothing, then: Then::Retired };
 
 impl OwnProtocol {
-    /// Returns true if this byte or name is available on a port with this handler and these settings.
+    /// Returns true if this custom protocol's first byte or ALPN name is valid, and is claimed neither by TLS nor by a built-in protocol
+    /// that `handler` serves.
     pub(super) fn is_available(self, handler: &impl Serve, settings: &Settings) -> bool {
         let on =
             Posture { native_tls: settings.tls.is_some(), http2_preface: settings.http2_preface, ..Posture::default() };
@@ -40,7 +44,8 @@ impl OwnProtocol {
     }
 }
 
-/// Returns true if a custom protocol can have this byte or name, because neither TLS nor a route that the port `serves` needs it.
+/// Returns true if a custom protocol may be selected by the first byte or ALPN name in `protocol`, because neither TLS nor a built-in
+/// protocol for which `serves` returns true uses it.
 pub fn is_unserved(protocol: OwnProtocol, on: Posture, serves: impl Fn(Route) -> bool) -> bool {
     let row = match protocol {
         OwnProtocol::TypeByte(TLS_BYTE | CLIENT_HELLO) => return !on.native_tls,

@@ -46,7 +46,8 @@ const REMEMBERED_CHAINS_MAX: usize = 256;
 
 type Chain = Vec<CertificateDer<'static>>;
 
-/// Number of polls after which the in-memory handshake is abandoned.
+/// Number of polls after which the dummy TLS handshake is abandoned. That handshake runs over an in-memory pipe, only to construct tonic's
+/// `TlsConnectInfo`.
 ///
 /// Each poll transfers a flight of handshake messages or fills the pipe, so a few polls are enough.
 const POLLS_MAX: usize = 64;
@@ -119,7 +120,8 @@ async fn handshake(chain: Chain) -> Result<TlsConnectInfo<TcpConnectInfo>, BoxEr
     Ok(session.connect_info())
 }
 
-/// A dummy signing key and an accept-all verifier for the in-memory handshake. Never use this type on a real connection.
+/// A dummy signing key and an accept-all verifier, for the fake TLS handshake over an in-memory pipe that constructs tonic's
+/// `TlsConnectInfo`. Never use this type on a real connection.
 #[derive(Debug)]
 struct AlreadyVerified;
 

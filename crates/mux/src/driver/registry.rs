@@ -46,7 +46,7 @@ struct Past {
     reasons: HashMap<Reason, u64>,
 }
 
-/// Number of connections of a route.
+/// The numbers of accepted and of currently open connections for one protocol, such as Raft or gRPC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RouteCounts {
     /// The route table's row for the protocol whose connections are counted.
@@ -118,7 +118,8 @@ impl Registry {
         self.past.lock().history.closes()
     }
 
-    /// Returns the number of connections of each row of [`ROUTES`](crate::ROUTES), and then of [`PORTS`](crate::PORTS).
+    /// Returns the numbers of accepted and open connections for each protocol: first for the server port ([`ROUTES`](crate::ROUTES)), then
+    /// for the gRPC ports ([`PORTS`](crate::PORTS)).
     pub fn routes(&self) -> Vec<RouteCounts> {
         let counts = rows().zip(self.accepted.iter().zip(&self.left));
         counts
@@ -254,7 +255,8 @@ impl Drop for Registration {
             None if self.entry.is_killed() && self.entry.is_distrusted() => Reason::TlsReloaded,
             None if self.entry.is_killed() => Reason::Killed,
             None if std::thread::panicking() => Reason::Internal,
-            // The task was dropped without a reason, a kill or a panic, which means that the runtime is shutting down.
+            // The connection's task recorded no close reason, was not killed, and is not panicking. So the runtime dropped it while
+            // shutting down.
             None => Reason::Stopped,
         };
         self.registry.unregister(&self.entry, reason);

@@ -15,9 +15,10 @@ use super::{Entry, dispatch::Dispatcher, rules::PortRules};
 use crate::{Needs, PORTS, driver::entry::EntryExt as _};
 
 impl<R: PortRules> Dispatcher<R> {
-    /// Spawns a task that checks the listener's connections after each reload. Dropping the returned set aborts the task.
+    /// Spawns a task that, after each reload of the TLS settings, closes the listener's connections that the new settings would reject.
+    /// Dropping the returned set aborts the task.
     ///
-    /// A connection that has no route yet is skipped, and is checked when its route is detected.
+    /// A connection whose protocol is still unknown is skipped, and is checked once its protocol has been detected.
     pub(super) fn follow_reloads(self: &Arc<Self>) -> JoinSet<()> {
         let mut task = JoinSet::new();
         if let Some(tls) = &self.rules.settings().tls {

@@ -19,7 +19,8 @@ pub struct Reserve {
 }
 
 impl Reserve {
-    /// Creates a reserve. `calls` is the runtime that serves RPCs, and `is_server` recognizes the addresses of the cluster's servers.
+    /// Sets aside capacity for Raft connections. `calls` is the runtime that serves RPCs, and `is_server` recognizes the addresses of the
+    /// cluster's servers.
     ///
     /// While the process has `descriptors_max` files open, every port rejects new connections from clients.
     pub fn new(

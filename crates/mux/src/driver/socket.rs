@@ -48,8 +48,8 @@ impl Socket {
     /// The read asks for one byte more than was peeked. If no new data has arrived, the short read tells tokio that the queue is empty,
     /// which saves a system call. Otherwise the extra byte is new data, and is appended to `into`.
     fn poll_discard(&mut self, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        // The caller's buffer may be tiny, as for a frame header, although the previous read peeked a whole flow-control window. The
-        // spare buffer avoids discarding that data a few bytes at a time.
+        // Bytes that were read with `MSG_PEEK` still have to be removed from the socket by a real read. There may be hundreds of KiB of
+        // them while `into` is tiny, as for a frame header. Reading them into `spare` then saves many small system calls.
         let mut spare = [MaybeUninit::uninit(); DISCARD_BYTES];
         while self.peeked > 0 {
             let wanted = self.peeked + 1;
@@ -80,8 +80,9 @@ impl AsyncRead for Socket {
             Some(tcp) => tcp.poll_peek(cx, into).map_ok(drop),
             None => Pin::new(&mut self.transport).poll_read(cx, into),
         };
-        // If `poll_discard` has put a new byte into `into`, that byte must be returned even if this poll is pending or has failed. An
-        // error that is dropped here shows up as end of stream on the next read.
+        // While removing previously peeked bytes from the socket, `poll_discard` may have read one new byte into `into` (`before > start`).
+        // That byte must be returned even if the read above is pending or has failed. An error that is dropped here shows up as end of
+        // stream on the next read.
         if before == start {
             ready!(polled)?;
         }

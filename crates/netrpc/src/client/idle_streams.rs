@@ -39,8 +39,8 @@ impl IdleStreams {
 }
 
 impl StreamLease<'_> {
-    /// Returns the client for the leased stream. If no idle stream was available, it creates a stream on `session`, whose requests carry
-    /// `token`.
+    /// Returns the net/rpc client for the yamux stream that this call has taken from the pool. If the pool had no idle stream, it creates a
+    /// stream on `session`, whose requests carry `token`.
     #[inline]
     pub fn client(&mut self, session: &Control, token: Option<&Arc<Secret>>) -> &mut Client<Stream> {
         self.stream.get_or_insert_with(|| {
@@ -60,7 +60,7 @@ impl StreamLease<'_> {
         }
     }
 
-    /// Ends the lease by cancelling the call on its stream. The stream is not reused.
+    /// Cancels the call in flight on the yamux stream that was taken from the pool. The stream is not returned to the pool.
     #[inline]
     pub fn cancel(&mut self) {
         if let Some(mut stream) = self.stream.take() {

@@ -27,7 +27,8 @@ const GROWTH_FACTOR: usize = 4;
 pub(super) fn poll_read(stream: &mut Stream, cx: &mut Context<'_>, into: &mut BytesMut) -> Poll<io::Result<usize>> {
     // One byte beyond the limit lets the client see that a reply is too large.
     let bytes_max = (RESPONSE_HEADER_BYTES_MAX + REPLY_BYTES_MAX + 1).saturating_sub(into.len()) as u32;
-    // `make_room` has to see the start of a header or a body, and the client's buffer is empty only at those points.
+    // The callback `make_room` sizes the buffer from the length declared at the start of a reply. So pass it only if `into` is empty, which
+    // means that the next bytes are the start of a header or a body.
     let reply_buffer = into.is_empty().then_some(make_room as ReplyBuffer);
     stream.poll_read_reply(cx, into, bytes_max, reply_buffer)
 }

@@ -92,7 +92,8 @@ impl MultiplexedClient {
         Ok(proconsul_msgpack::from_slice(&self.call_raw(method, &body).await?)?)
     }
 
-    /// Calls the method of a marker type, as in `client.call_typed::<kvs::Get>(&request)`.
+    /// Calls the RPC method that the type `M` stands for, as in `client.call_typed::<kvs::Get>(&request)`. `M` supplies the method's name
+    /// and its request and reply types.
     ///
     /// # Errors
     /// As [`call`](Self::call).

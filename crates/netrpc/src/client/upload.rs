@@ -31,7 +31,8 @@ impl<'c, IO> Upload<'c, IO> {
         written
     }
 
-    /// Buffers the bytes that have arrived, up to the size of an error response. Fails at the end of the stream.
+    /// Reads any early error response that the server has sent during the upload into the client's input buffer, up to the size limit of a
+    /// response header. Fails if the server has closed the stream.
     fn read_ahead(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         let Client { io, read, input, .. } = &mut *self.client;
         while input.len() <= RESPONSE_HEADER_BYTES_MAX

@@ -20,9 +20,11 @@ const SMALL_BYTES_MAX: usize = 256 * 1024;
 /// Capacity of a large output buffer. One poll seldom produces more, because a connection with that much output stops starting calls.
 const LARGE_BYTES: usize = 2 * 1024 * 1024;
 
-/// How long a thread uses large output buffers after a poll has outgrown the small buffer.
+/// How long a thread keeps using large output buffers after one poll of a connection has produced more output than its small, thread-local
+/// buffer holds.
 ///
-/// The period is limited because each poll then locks the buffer cache twice, and small calls should not pay for that.
+/// Large buffers come from a process-wide pool, which each poll then has to lock twice. The period is limited so that small calls do not
+/// keep paying for that.
 const LARGE_PERIOD: Duration = Duration::from_secs(1);
 
 /// The read buffer and the write buffer that a connection uses during one poll.

@@ -1,5 +1,5 @@
-//! Runs each call of a server from `Server::builder` in a separate task. The connection tracks the call as parked until that task delivers
-//! the response.
+//! Runs each call of a server from `Server::builder` in a separate tokio task. The connection keeps only a record of the pending call until
+//! that task delivers the response.
 use std::{
     fmt,
     future::poll_fn,
@@ -27,7 +27,8 @@ use crate::{Answer, Call, Fault, HandlerFuture, Park, Parked, ReplyTo, client::C
 /// Stands in for an empty error text, which a client would take for success.
 const NO_TEXT: &str = "rpc: the handler failed without an error text";
 
-/// The low-level service of a server from [`Server::builder`](super::Server::builder). It starts a task for each call.
+/// The tower service to which the connections of a server from [`Server::builder`](super::Server::builder) pass their calls. It spawns a
+/// task that runs the user's layers and handler for each call.
 #[derive(Clone)]
 pub struct CallTasks {
     run: Arc<RunCall>,
@@ -36,8 +37,10 @@ pub struct CallTasks {
     pub(super) extensions: Extensions,
 }
 
-/// Waits until the tower layers are ready, and then passes the request to them. The `Charge` counts the request towards the limit on
-/// waiting bytes until that moment.
+/// A function that waits until the user's tower service is ready, and then calls it with the request.
+///
+/// The `Charge` is a guard that counts the request's size towards the memory limit for queued requests. It is dropped once the service has
+/// accepted the request.
 type RunCall = dyn Fn(Request, Charge) -> BoxFuture<'static, Result<Bytes, BoxError>> + Send + Sync;
 
 impl CallTasks {
@@ -76,8 +79,8 @@ impl Service<Call<'_>> for CallTasks {
         let span = tracing::debug_span!("handler", method = request.method(), peer = %request.peer());
         let parked: Box<dyn Park> = match self.waiting.charge(name.len() + request.body().len()) {
             Ok(charge) => Box::new(NewCall { name, span, reply: (self.run)(request, charge) }),
-            // Park even a rejected call. The method's name is not in the method table, and only a parked call can supply the name that its
-            // response header has to repeat.
+            // Even a rejection takes the path for delayed responses (`Answer::Later`). The response header has to repeat the method's name,
+            // which this server knows only from the request, and only that path can carry a name.
             Err(fault) => Box::new(RefusedCall { name, fault }),
         };
         HandlerFuture::ready(Ok(Answer::Later(parked)))

@@ -54,10 +54,11 @@ struct Slot<K> {
 }
 
 impl<K: Copy> Slot<K> {
-    /// Returns the destination of the call's response.
+    /// Returns the stream, sequence number and method with which this pending call's response has to be sent.
     ///
-    /// To stay small, a slot does not store [`To::is_token_kept`], so that flag is false here. A call that is a future carries the flag
-    /// with the future. For a parked call the flag is lost, which only makes the client send its token again.
+    /// To save memory, this record does not store whether the response must confirm that the request's token was cached, so
+    /// [`To::is_token_kept`] is false here. A call that the connection polls as a future carries that flag with the future. If another task
+    /// delivers the response, the flag is lost, which only makes the client send its token again.
     fn to(&self) -> To<K> {
         To { stream: self.stream, seq: self.seq, method: self.method, is_token_kept: false }
     }
@@ -70,7 +71,8 @@ enum Held {
     Parked(Box<dyn Parked>),
 }
 
-/// A dummy parked call that fills a call's slot until [`Park::park`] has returned the real value.
+/// A no-op cancellation handle. A pending call's record holds it briefly, because [`Park::park`] needs the record's number before it can
+/// return the real handle.
 struct Placeholder;
 
 impl Parked for Placeholder {
@@ -161,8 +163,8 @@ where
         (u64::from(slot.generation) == number >> 32).then(|| self.slots.remove(index(number)))
     }
 
-    /// Ends a parked call that has its answer, and returns the answer's destination. `None` when the call was cancelled
-    /// meanwhile.
+    /// Removes the pending call `number`, for which another task has delivered a response, and returns the stream and sequence number to
+    /// respond with. Returns `None` if the call was cancelled meanwhile.
     pub(super) fn answered(&mut self, number: u64, ok: bool) -> Option<To<K>> {
         let slot = self.remove(number)?;
         let to = slot.to();
@@ -172,7 +174,8 @@ where
         Some(to)
     }
 
-    /// Cancels a pending call whose client no longer waits, by aborting its future or dropping its parked state.
+    /// Cancels a pending call whose client no longer waits. This aborts the handler's future or, if another task was to deliver the
+    /// response, drops the handle to that work.
     pub(super) fn cancel(&mut self, number: u64) {
         if let Some(Slot { held: Held::Future(abort), .. }) = self.remove(number) {
             abort.abort();
@@ -201,7 +204,7 @@ where
     }
 }
 
-/// Returns the milliseconds from `start` to `now`, truncated to the 32 bits that a call's slot has room for.
+/// Returns the milliseconds from `start` to `now`, wrapped to 32 bits so that the record of a pending call stays small.
 pub(super) fn millis_since(start: Instant, now: Instant) -> u32 {
     now.saturating_duration_since(start).as_millis() as u32
 }

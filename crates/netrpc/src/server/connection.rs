@@ -39,8 +39,9 @@ pub struct Connection {
     /// The requested [`Stop`] mode, combined with the flags `DESCRIBE`, `CLOSE_IF_UNUSED` and `USED`.
     asked: AtomicU8,
     waker: AtomicWaker,
-    /// Responses and notifications from parked calls that the connection's task has not handled yet. Each parked call has at most two
-    /// entries, so the limit on streams also limits this queue.
+    /// Responses and streaming notifications that other tasks have queued for this connection's task, each with its call's number.
+    ///
+    /// Each pending call has at most two entries, so the limit on streams also limits this queue.
     answers: Mutex<Vec<(u64, Delivery)>>,
     asking: DescriptionWaiters,
 }
@@ -92,7 +93,8 @@ impl Connection {
         }
     }
 
-    /// Returns the most urgent request to end so far.
+    /// Returns whether the connection has been asked to stop, and how. If it was asked both to drain and to stop now, the result is
+    /// `Stop::Now`.
     pub fn stopping(&self) -> Stop {
         self.asked().stop
     }
@@ -110,8 +112,8 @@ impl Connection {
 
     /// Sends the diagnostic snapshot to all callers that are waiting for one.
     pub(super) fn tell(&self, description: Description) {
-        // Clear the flag before sending. A caller that arrives in between then either gets this snapshot or sets the flag again, so no
-        // request is lost.
+        // Clear the `DESCRIBE` request bit before sending `description`. A caller that asks in between then either receives this
+        // description or sets the bit again, so no request is lost.
         self.asked.fetch_and(!DESCRIBE, Ordering::AcqRel);
         self.asking.tell(description);
     }
@@ -121,13 +123,13 @@ impl Connection {
         self.asking.over();
     }
 
-    /// Registers the connection's task to be woken when a parked call delivers a response, or when another task asks for a stop or a
-    /// snapshot.
+    /// Registers the connection's task to be woken when another task delivers a response, or asks the connection to stop or to report its
+    /// state for diagnostics.
     pub(super) fn listen(&self, cx: &Context<'_>) {
         self.waker.register(cx.waker());
     }
 
-    /// Takes the responses and notifications that parked calls have delivered since the connection's last poll.
+    /// Takes the responses and streaming notifications that other tasks have queued for this connection, each with the number of its call.
     pub(super) fn take_answers(&self) -> Vec<(u64, Delivery)> {
         let mut answers = self.answers.lock();
         if answers.is_empty() { Vec::new() } else { std::mem::take(&mut *answers) }
@@ -174,7 +176,8 @@ impl ConnectionExt for Connection {
 /// A response or notification that another task delivers to a connection for one of that connection's pending calls.
 pub(super) enum Delivery {
     Answer(Result<Bytes, Fault>),
-    /// The result of a method that is not in the method table, with the method name that the response header has to repeat.
+    /// The result of a call on a server that accepts any method name. It includes the name from the request, which the response header has
+    /// to repeat.
     Named(Box<(GoStr, Result<Bytes, Fault>)>),
     /// The method name and the error of a call that was rejected before any layer or handler ran. The response header gets the flag
     /// `NotRun`.
@@ -193,7 +196,8 @@ pub(super) struct Asked {
     pub(super) stop: Stop,
     /// A diagnostic snapshot has been requested.
     pub(super) describe: bool,
-    /// The session was asked to close if unused, and the peer has not opened any stream.
+    /// True if the connection should close to make room for a new one: admission control has asked for that, and the peer has never opened
+    /// a yamux stream.
     pub(super) gives_way: bool,
 }
 

@@ -56,7 +56,7 @@ pub struct CallDescription {
     pub seq: RequestSeq,
     /// The time since the first byte of the request arrived.
     pub age: Duration,
-    /// Whether the connection polls the call's future, or the call is parked.
+    /// Whether the connection is polling the handler's future, or is waiting for another task to deliver the response.
     pub state: CallState,
 }
 
@@ -65,7 +65,8 @@ pub struct CallDescription {
 pub enum CallState {
     /// A handler's future runs.
     Running,
-    /// The connection has no future for the call, and waits for the response to be delivered from elsewhere, as with a blocking query.
+    /// The connection polls no future for the call. It waits for another task to send it the response, as when a blocking query's data
+    /// changes.
     Parked,
 }
 
@@ -109,7 +110,7 @@ impl DescriptionWaiters {
         }
     }
 
-    /// Marks the connection as closed. Callers that are waiting, and those that come later, get no snapshot.
+    /// Marks the connection as closed. Current and future requests for a diagnostic snapshot of the connection then get no result.
     pub(super) fn over(&self) {
         *self.0.lock() = None;
     }

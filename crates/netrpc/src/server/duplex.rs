@@ -30,8 +30,10 @@ use crate::ReplyTo;
 /// Limit on the output that a streaming call may buffer while it waits for flow-control credit.
 const OUTPUT_BYTES_MAX: usize = 48 * 1024;
 
-/// A streaming call's handle for reading from and writing to its stream. Reads and writes never fail: if the peer disconnects, the
-/// connection drops the [parked](crate::Parked) call.
+/// A streaming call's handle for reading from and writing to its stream.
+///
+/// Reads and writes never fail. If the peer disconnects, the connection cancels the call instead, by dropping the call's
+/// [`Parked`](crate::Parked) handle.
 #[derive(Clone)]
 pub struct Duplex {
     pipe: Arc<Mutex<Pipe>>,
@@ -41,14 +43,17 @@ pub struct Duplex {
 #[derive(Default)]
 pub(super) struct Pipe {
     input: BytesMut,
-    /// While the call waits in [`Duplex::whole`], the length that `input` must reach for the item to be complete.
+    /// While the streaming call is waiting for one whole message to arrive ([`Duplex::whole`]), the length that `input` must reach for that
+    /// message to be complete.
     asked: Option<usize>,
-    /// The number of large items that the call has had to wait for. It identifies the current item to the server's memory limiter.
+    /// Counts the messages of this streaming call that it has had to wait for with [`Duplex::whole`]. The server's memory limiter uses the
+    /// count to tell the current message from earlier ones.
     asked_count: u32,
     /// True if the server's memory limiter is tracking a partially received item of this call.
     is_paced: bool,
-    /// The number of bytes in `input` that belong to a complete item that the call was waiting for. They count as handed over to the call,
-    /// and so are not charged to the connection's memory account.
+    /// The number of bytes in `input` that form a fully received message for which the streaming call was waiting.
+    ///
+    /// The call is about to read them, so they are not counted towards the server's memory limit.
     delivered: usize,
     /// The peer stalled in the middle of an item while memory was short, so all further input is discarded.
     has_stalled: bool,
@@ -204,7 +209,7 @@ impl fmt::Debug for Duplex {
 /// The output that the connection has taken from a streaming call in one step.
 pub(super) struct Pumped {
     pub(super) output: BytesMut,
-    /// The call has more output, which did not fit into this step.
+    /// True if the streaming call has more buffered output than the connection had room to take this time.
     pub(super) has_more: bool,
     /// `Some` if this was the call's last output. The value is true if the call succeeded.
     pub(super) outcome: Option<bool>,
@@ -227,8 +232,10 @@ impl Pipe {
         Pumped { output, has_more, outcome: self.outcome.filter(|_| !has_more) }
     }
 
-    /// Asks the memory account whether to receive more of the item that the call is waiting for, and discards the item if its sender has
-    /// stalled. Returns `None` if the call is not waiting for an item.
+    /// Asks the server's memory limiter whether to continue, pause or abandon receiving the large message that this streaming call is
+    /// waiting for.
+    ///
+    /// The message is discarded if its sender has stalled. Returns `None` if the call is not waiting for a message.
     pub(super) fn pace(
         &mut self,
         account: Option<&mut (dyn MemoryAccount + 'static)>,
@@ -257,7 +264,8 @@ impl Pipe {
         self.input.len().saturating_sub(self.delivered)
     }
 
-    /// Notes that the connection has received the call's [`Delivery::Progress`].
+    /// Records that the connection has handled this streaming call's wake-up notification ([`Delivery::Progress`]), so that the call's next
+    /// read or write sends a new one.
     pub(super) fn acknowledge(&mut self) {
         self.is_announced = false;
     }

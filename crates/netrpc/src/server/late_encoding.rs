@@ -8,7 +8,8 @@ use tokio::task::AbortHandle;
 
 use crate::{Encode, Park, Parked, ReplyTo, encoded};
 
-/// A reply that still has to be encoded on the thread pool. The connection tracks its call as parked until the encoded reply is delivered.
+/// A reply that takes too long to encode on the connection's thread, and is encoded on the thread pool instead. The call stays pending
+/// until the encoded reply is delivered to the connection.
 pub(super) struct LateEncoding {
     pub(super) work: Work,
     pub(super) value: Box<dyn Encode + Send>,

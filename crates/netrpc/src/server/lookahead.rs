@@ -13,11 +13,13 @@ use std::time::Duration;
 
 use proconsul_types::{Category, MethodRow};
 
-/// After this long without input, the server assumes that it may have been paused for long enough that a client has timed out.
+/// A gap this long between reads may mean that the server process was suspended, so that clients have timed out and cancelled requests that
+/// are still in the socket.
 const SILENCE_MIN: Duration = Duration::from_millis(100);
 
-/// Limit on reading ahead, as the sum of the buffer sizes offered to the reads. At this limit, the delayed requests start even if more
-/// input keeps arriving. It is larger than a socket's receive buffer.
+/// Limit on how far a connection reads ahead, looking for cancellations, before it starts the requests that it has already received.
+///
+/// Each read counts with the size of its buffer, however many bytes it returned. The limit is larger than a socket's receive buffer.
 const WANTED_BYTES_MAX: u32 = 8 * 1024 * 1024;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,8 +37,8 @@ pub(super) struct Lookahead {
 }
 
 impl Lookahead {
-    /// Records a socket read into a buffer of `wanted_bytes`, and decides which requests to delay. Call it before serving the bytes that
-    /// were read.
+    /// Records a socket read into a buffer of `wanted_bytes`, and decides which requests must wait because their cancellation may still be
+    /// unread. Call it before serving the bytes that were read.
     ///
     /// `may_cancel` is true if those bytes contain a stream reset, or if the socket may have more bytes. `silence` is the time since the
     /// previous input.
@@ -53,7 +55,8 @@ impl Lookahead {
         }
     }
 
-    /// Stops reading ahead if the limit [`WANTED_BYTES_MAX`] has been reached. Call it after serving the bytes of a read.
+    /// Stops delaying requests to look for their cancellations, once reads of [`WANTED_BYTES_MAX`] in total have not drained the socket.
+    /// Call it after serving the bytes of a read.
     #[inline]
     pub(super) fn end_if_spent(&mut self) {
         if self.wanted_bytes >= WANTED_BYTES_MAX {
@@ -61,7 +64,8 @@ impl Lookahead {
         }
     }
 
-    /// Stops reading ahead, usually because the socket has no more bytes. Returns true if requests were being delayed.
+    /// Ends the phase in which received requests wait while the socket is read for their cancellations, usually because the socket is
+    /// drained. Returns true if that phase was active.
     #[inline]
     pub(super) fn end(&mut self) -> bool {
         std::mem::take(self).is_on()
@@ -72,7 +76,8 @@ impl Lookahead {
         self.held != Held::Nothing
     }
 
-    /// Returns true if a call of this method must not start until the session has finished reading ahead.
+    /// Returns true if a call of this method must wait until the connection has drained its socket, which may contain the call's
+    /// cancellation.
     #[inline]
     pub(super) fn holds(&self, method: &MethodRow) -> bool {
         match self.held {

@@ -92,13 +92,16 @@ pub trait MemoryAccount: Send + Sync {
     fn poll_due(&mut self, cx: &mut Context<'_>) -> Vec<AccountStream>;
 }
 
-/// The time at which a session next checks its unread responses against the server's memory limit. The session has to poll, because it is
-/// not notified when the server's memory use changes.
+/// The time at which a session next checks the responses that its client has not read against the server's memory limit.
+///
+/// The session has to poll, because it is not notified when the server's memory use changes.
 #[derive(Debug, Default)]
 pub(super) struct BacklogCheck(pub(super) Option<Instant>);
 
 impl BacklogCheck {
-    /// Returns true if a scheduled check is due. While `is_concerned` is true, it keeps scheduling a check every [`CHECK_INTERVAL`].
+    /// Returns true if it is time to check the session's unsent responses against the server's memory limit.
+    ///
+    /// `is_concerned` says that the session has many unsent bytes. While it is true, a check is scheduled every [`CHECK_INTERVAL`].
     pub(super) fn is_due(&mut self, is_concerned: bool, now: Instant) -> bool {
         let is_due = self.0.is_some_and(|due| due <= now);
         if is_due || self.0.is_none() {

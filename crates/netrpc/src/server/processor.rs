@@ -80,7 +80,7 @@ pub(super) trait AnswerSink {
     /// Returns the number of response bytes that are buffered and not yet written to the socket.
     fn waiting(&self) -> usize;
 
-    /// Returns true if a call that may have a large response can start, given that this poll has produced `in_turn` bytes of those.
+    /// Returns true if a call that may have a large response can start. `in_turn` is the bytes of large responses written in this poll.
     fn takes_large(&self, in_turn: usize) -> bool;
 
     /// Sends the bytes that `write` appends to the buffer on the stream.
@@ -95,7 +95,7 @@ pub(super) trait AnswerSink {
 pub(super) enum After {
     /// More bytes are needed.
     Wait,
-    /// Requests are buffered, but must wait: for the peer to read earlier responses, for the next poll, or for a [`Lookahead`] to end.
+    /// Buffered requests must wait: for the peer to read responses, for the next poll, or until the socket is checked for cancellations.
     BlockedOnPeer,
     /// The next call may have a large response, and must wait because too much is unsent or this poll has produced enough of those.
     LargePending,
@@ -194,7 +194,7 @@ where
                     Ok(()) => intake.ends_after(bytes.len()),
                     Err(DecodeError::Trailing(more)) => intake.ends_after(bytes.len().saturating_sub(more)),
                     Err(error) if error.is_incomplete() => return After::Wait,
-                    // Dispatch the call anyway, so that the layers count it. The handler's decoder repeats the error or finishes the check.
+                    // Invalid or too costly to decode here. Dispatch it, so that middleware sees the call; the handler decodes it again.
                     Err(_) => intake.ends_after(bytes.len()),
                 },
                 Step::Call { method, seq, timeout, body } => {
@@ -270,7 +270,7 @@ where
         };
         let answered = self.call(sink, to, Call { context: Some(&context), ..call }, cx);
         let metadata = context.metadata.into_inner().unwrap_or_default();
-        // Retain the extra header keys only if the call will be dispatched again when more of its body has arrived.
+        // If the body proved incomplete (`ReadOn`), the call is retried later and needs the header's token and metadata. Else free them.
         match additions {
             Some(additions) if answered == Answered::ReadOn => additions.metadata = metadata,
             _ => *additions = None,
@@ -316,7 +316,7 @@ where
         }
     }
 
-    /// Handles the result of a handler future that was pending: writes the response, or parks the call if the response comes later.
+    /// Handles the result of a handler future that was pending: writes the response, or records that another task will deliver it.
     pub(super) fn settle<L: AnswerSink<Stream = K>>(
         &mut self,
         sink: &mut L,
@@ -342,8 +342,8 @@ where
         millis_since(self.connection.since(), received)
     }
 
-    /// Handles a response or notification from the parked call `number`. Returns the call's stream and state, or `None` if it was
-    /// cancelled.
+    /// Handles a response or streaming progress that another task has sent for the pending call `number`. Returns the call's stream and
+    /// state, or `None` if the call was cancelled.
     pub(super) fn deliver<L: AnswerSink<Stream = K>>(
         &mut self,
         sink: &mut L,
@@ -418,7 +418,8 @@ where
         self.server.registry.methods().find(method.name.as_bytes()).unwrap_or(u16::MAX)
     }
 
-    /// Writes a reply. If encoding exceeds the time slice `TURN`, it restarts on the thread pool, and the call is parked until it is done.
+    /// Writes a reply. If encoding it would block this thread too long, it is encoded on the thread pool instead, and the call stays
+    /// pending.
     fn reply<L: AnswerSink<Stream = K>>(
         &mut self,
         sink: &mut L,
@@ -592,7 +593,7 @@ pub(super) enum Answered {
     Open,
     /// The response has been written, and the stream has to be closed.
     Close,
-    /// The decoder needs more bytes than the body's apparent length.
+    /// No response was written: the body had seemed complete, but its decoder ran out of input. The call is retried with more bytes.
     ReadOn,
     /// The call is pending under this number.
     Later(u64),

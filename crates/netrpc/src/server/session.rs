@@ -83,17 +83,19 @@ pub struct SessionServer<IO, S, F> {
     backlog_check: BacklogCheck,
     /// A FIFO queue of streams whose buffered requests cannot start yet.
     ///
-    /// They wait for the peer to read earlier output, for the task's next poll, or for the end of the read-ahead that looks for
-    /// cancellations.
+    /// They wait for the peer to read earlier output, for the task's next poll, or until the socket has been drained, in case it contains
+    /// their cancellation.
     blocked_on_peer: VecDeque<StreamKey>,
     /// True while costly read-only calls are paused, because the peer has left too many responses unread.
     holds_reads: bool,
     /// Streams whose next call may have a large response, in order of arrival. They wait until fewer response bytes are buffered, or for
     /// the task's next poll. The queue is served alternately from both ends.
     large_pending: VecDeque<StreamKey>,
-    /// The newest entry of `large_pending` was served last, so the oldest is next.
+    /// Streams that wait to start a call with a large response are taken alternately from the two ends of their queue. True if the last one
+    /// came from the newest end.
     served_newest: bool,
-    /// Earliest time at which a stream of `large_pending` is served.
+    /// Calls that may have a large response do not leave their queue before this time. The pause lets small calls through while many
+    /// response bytes are unsent.
     large_paused_until: Instant,
     /// The earliest time at which any stream's buffered response can have gone unread for `write_timeout`. Searching for stalled streams
     /// before then is pointless.
@@ -144,7 +146,8 @@ impl StreamEntry {
 }
 
 impl<S> Server<S> {
-    /// Serves a yamux session of net/rpc streams on `io`. The type byte has been read already.
+    /// Serves a yamux session of net/rpc streams on `io`. The caller must already have consumed the connection's first byte, which selects
+    /// this protocol.
     pub fn session<IO, F>(&self, io: IO, connection: Arc<Connection>) -> SessionServer<IO, S, F>
     where
         IO: AsyncRead + AsyncWrite + Unpin,
@@ -251,8 +254,8 @@ where
                 self.processor.lookahead.end();
                 break;
             }
-            // Read at least once in every poll, even if the work budget is used up, so that pings and window updates are processed while
-            // many calls wait.
+            // Read from the socket at least once in every poll, even if the connection has used up its share of CPU time for this poll, so
+            // that pings and window updates are processed while many calls wait.
             if read == READS_PER_TURN || (read > 0 && connection_turn_is_over()) {
                 cx.waker().wake_by_ref();
                 break;
@@ -260,7 +263,8 @@ where
             let held = self.input_bytes.get(Input::Held);
             let silence = now.saturating_duration_since(self.session.last_input());
             let Read { bytes, wanted, in_input } = match self.poll_read(input, now, cx) {
-                // The socket is drained, so every cancellation has been seen. Loop again to start the postponed requests.
+                // Some requests were delayed in case their cancellation was still in the socket. The socket is now empty, so loop again to
+                // start them.
                 Poll::Pending if self.processor.lookahead.end() && !self.blocked_on_peer.is_empty() => continue,
                 Poll::Pending => break,
                 Poll::Ready(result) => result?,
@@ -272,7 +276,7 @@ where
             let may_cancel = bytes == wanted || self.session.has_reset(chunk);
             self.processor.lookahead.on_read(wanted, may_cancel, silence);
             if let Err(error) = self.receive(&mut chunk, now, cx) {
-                // Responses to earlier requests are still sent, if the peer reads them.
+                // The session has failed. Before closing, try to send the responses to the requests that came before the error.
                 self.flush(now, cx)?;
                 return Poll::Ready(Err(error));
             }
@@ -376,7 +380,8 @@ where
             }
         }
         // A frame is normally parsed only when it is complete, as in Go. A `proconsul-rpc` server need not imitate that. It parses a large
-        // request as soon as the header must have arrived, to learn the body's size and allocate its buffer only once.
+        // request once `HEADER_BYTES_MAX` bytes, and so the whole header, have arrived, to learn the body's size and allocate its buffer
+        // only once.
         let held = entry.stream.held();
         let is_parsed_early =
             (held..held + bytes.len()).contains(&HEADER_BYTES_MAX) && self.processor.has_own_services();
@@ -439,8 +444,9 @@ where
         }
         // The entry is moved out while it is served, because serving borrows the whole session to write the response.
         let mut entry = std::mem::take(slot);
-        // Update the connection's memory charge, so that admission of a new call reflects the cancellations that arrived before it. Exclude
-        // this stream's buffered bytes and extra window, or a large request would be rejected on an otherwise idle connection.
+        // Report the connection's memory use to the server's limiter now, so that memory freed by earlier cancellations is available to a
+        // new call. Leave out this stream's buffered bytes and the flow-control credit granted to it in advance, or a large request would
+        // be rejected on an otherwise idle connection.
         self.charge_memory_except(entry.charge.get(Input::Held) + entry.charge.get(Input::Promised));
         entry.uncredited = entry.uncredited.saturating_add(bytes.len() as u32);
         let unread = self.is_behind() || self.session.backlog_bytes(key) > 0;
@@ -461,7 +467,8 @@ where
         if !bytes.is_empty() && entry.stream.held() > 0 {
             entry.last_data_ms = self.millis(now);
         }
-        // A stream that waits only for its window needs no queue: `Event::Writable` resumes it.
+        // Queue the stream for a retry only if the whole connection is delaying requests. A stream that merely lacks flow-control credit is
+        // resumed by `Event::Writable`.
         if after == After::BlockedOnPeer && self.holds_requests() && !entry.blocked_on_peer {
             entry.blocked_on_peer = true;
             self.forget_closed_streams();
@@ -490,11 +497,12 @@ where
         self.refuse_unfinished(now);
     }
 
-    /// Cleans up a stream that yamux reset for lack of room, then enforces the limit on unread responses.
+    /// Runs after a response was written. Cleans up the stream if yamux reset it because its send buffers were full, and applies the limits
+    /// on response bytes that the client has not read.
     #[inline]
     fn after_answer(&mut self, key: StreamKey, now: Instant) {
         if self.session.state(key) == Some(StreamState::Reset) {
-            // The session's backlog had no room for the response.
+            // yamux has reset the stream, because the response would have exceeded the session's limit on buffered output.
             self.report_reset(key, ResetCause::Unread, 0, Duration::ZERO);
             self.reset(key);
         }
@@ -503,8 +511,10 @@ where
         self.hold_reads_while_full();
     }
 
-    /// Removes entries of closed streams from the lists, once a list has twice as many entries as there are streams. So the lists
-    /// stay bounded when a peer opens and resets streams.
+    /// Removes closed streams from the session's three queues of waiting streams, once a queue has over twice as many entries as there are
+    /// streams.
+    ///
+    /// So the queues stay bounded when a peer keeps opening and resetting streams.
     fn forget_closed_streams(&mut self) {
         let most = 2 * self.session.streams() + FORGET_FROM;
         let session = &self.session;
@@ -524,12 +534,14 @@ where
         self.unsent.len() + self.session.output_len() >= OUTPUT_BYTES_STOP_SERVING || self.has_excess_backlog()
     }
 
-    /// Returns true while the buffered requests of the streams in the queue `blocked_on_peer` must not start yet.
+    /// Returns true while no queued request may start: too much output is unsent, this poll has used its share of CPU time, or the socket
+    /// is still being read for cancellations.
     fn holds_requests(&self) -> bool {
         self.is_behind() || connection_turn_is_over() || self.processor.lookahead.is_on()
     }
 
-    /// Serves the streams of `blocked_on_peer` until the socket is full again or the work budget of this poll is used up.
+    /// Resumes the streams whose requests were postponed, oldest first, until the socket is full again or this poll has used its share of
+    /// CPU time.
     fn serve_blocked(&mut self, now: Instant, cx: &mut Context<'_>) {
         while !self.holds_requests()
             && let Some(key) = self.blocked_on_peer.pop_front()

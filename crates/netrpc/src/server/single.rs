@@ -151,8 +151,8 @@ where
         let polled = this.take_turn(&mut buffers, cx);
         this.processor.account = serving.end();
         buffers.give_back();
-        // This connection normally has one call at a time, so there are no replies to batch. Let the call's task poll the connection and
-        // write its reply itself.
+        // This connection normally has one call at a time, so there are no replies to batch into one write. `offer_turn` allows the task
+        // that finishes a call to poll this connection directly, which writes the reply without a switch of tasks.
         proconsul_budget::standby::offer_turn();
         polled
     }
@@ -311,8 +311,8 @@ where
         }
         let waits = self.flow == Some(Flow::Hold) && !has_window;
         if waits && was_read {
-            // Reading pauses only now, so the account was told above that the sender is not blocked. Ask again with the sender blocked,
-            // which queues the message for a memory reservation.
+            // The memory limiter has just told this connection to stop reading, but was asked under the assumption that the client can
+            // still send. Call it again, now reporting the client as blocked, which queues the message for a memory reservation.
             return self.waits_for_memory(output, now);
         }
         if waits {

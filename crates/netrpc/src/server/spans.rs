@@ -1,7 +1,9 @@
-//! Tracing spans of a call: `stream{id}` > `call{method, seq}`, within the span `conn` of the code that serves the connection.
+//! Creates the `tracing` spans of a call. A span `call`, with the method and sequence number, is nested in a span `stream`, with the yamux
+//! stream's ID, inside the connection's span `conn`.
 //!
-//! A span covers only one step of processing within a poll, and not a call's whole lifetime. A pending call holds no span, and its response
-//! is written in new spans with the same fields. While the `TRACE` level is disabled, the cost is one comparison per call.
+//! These spans cover only a synchronous piece of work, such as dispatching the request or writing the response, and not a call's whole
+//! lifetime. A pending call holds no span, and its response is written in new spans with the same fields. While the `TRACE` level is
+//! disabled, the cost is one comparison per call.
 use proconsul_types::RequestSeq;
 use tracing::{Level, Span, span::EnteredSpan};
 

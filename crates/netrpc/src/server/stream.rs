@@ -28,9 +28,10 @@ pub(super) struct Stream {
     intake: Intake,
     /// Buffered input: the beginning of an incomplete request, or pipelined requests that wait behind the pending call.
     held: Vec<u8>,
-    /// If `held` was borrowed from the buffer cache, this counts it towards the cache's limit until the request is complete.
+    /// If the stream's input buffer came from the process-wide pool of large buffers, this guard counts it towards the pool's size limit
+    /// until the request is complete.
     loan: Loan,
-    /// The memory, in bytes, of the parsed header that `intake` stores until the request's body is complete.
+    /// The memory, in bytes, of the current request's parsed header fields, such as its token, which are stored until the body is complete.
     header_bytes: u32,
     /// Length of the incomplete body when it was last checked for errors.
     probed: u32,
@@ -39,7 +40,7 @@ pub(super) struct Stream {
     errors: u32,
     /// The time from which the read timeout of the incomplete request runs.
     since: Option<Instant>,
-    /// The number under which the connection tracks this stream's pending call, if there is one.
+    /// The ID of the call that is in flight on this stream, if there is one. It is the call's key in the connection's [`Calls`].
     pending: Option<u64>,
     /// True if buffered requests have been postponed, usually until the peer has read earlier responses.
     deferred: bool,
@@ -56,7 +57,9 @@ const STEPWISE_BYTES_MAX: usize = 1024 * 1024;
 /// Extra buffer capacity for the fields that follow a large string in a request body.
 const TAIL_BYTES: usize = 4096;
 
-/// Buffered bytes that count as one unit of work. They are copied to new pages and scanned, which costs more than a plain copy.
+/// The number of buffered request bytes that cost one unit of the CPU budget that limits each poll of a connection.
+///
+/// These bytes are copied to new pages and scanned for the end of the message, which costs more than a plain copy.
 const BUFFERED_BYTES_PER_UNIT: usize = 16;
 
 /// Returns the capacity to which the buffer of a large request grows once `arrived` bytes have been received.
@@ -67,13 +70,14 @@ fn growth_step(arrived: usize) -> usize {
     }
 }
 
-/// Charges the bytes that one socket read has added to the connection's buffers to the connection's work budget for this poll.
+/// Deducts the cost of buffering one socket read from the CPU budget that limits each poll of a connection. The buffered bytes have grown
+/// from `held_before` to `held`.
 ///
 /// Call it only between reads. If the budget ran out while a read's bytes were being processed, the incomplete request would be postponed,
 /// which would restart its read timeout.
 ///
-/// A `proconsul-rpc` server (`has_own_services`) is charged only for a plain copy. A message in the compact encoding is not scanned, and
-/// its buffer usually comes from the buffer cache.
+/// A `proconsul-rpc` server (`has_own_services`) pays a lower rate, the cost of a plain copy. Its messages usually declare their length, so
+/// they need not be parsed to find their end, and their buffers usually come from a pool.
 pub(super) fn spend_on_buffering(held_before: usize, held: usize, has_own_services: bool) {
     let bytes_per_unit = if has_own_services { BYTES_PER_UNIT } else { BUFFERED_BYTES_PER_UNIT };
     spend(held.saturating_sub(held_before) / bytes_per_unit);
@@ -95,8 +99,8 @@ impl Stream {
     /// has flow-control credit left.
     pub(super) fn unfinished(&self, has_window: bool) -> Option<Unfinished> {
         let method = self.intake.method_in_body();
-        // A header always fits into the stream's window. So the sender is not reported as blocked, which would request a memory
-        // reservation, until the first frame has been parsed and the method is known.
+        // Until the method is known, claim that the sender has flow-control credit: a header always fits into the stream's window.
+        // Otherwise the memory limiter would start to reserve memory for the request before its header has been parsed.
         let (kind, has_window) =
             (MessageKind::Request { method, missing: self.missing() }, has_window || method.is_none());
         self.since.map(|_| Unfinished { kind, arrived: self.held(), has_window })
@@ -148,9 +152,9 @@ impl Stream {
         if arrived >= LARGE_REQUEST_BYTES && arrived > self.held.capacity() {
             let step = growth_step(arrived);
             match declared_length(if self.held.is_empty() { chunk } else { &self.held }) {
-                // A request looks in the buffer cache only at its first growth. After a miss it keeps growing its buffer, which joins the
-                // cache afterwards. If it switched to a cached buffer later, the cache would stay one buffer short, and every such request
-                // would first fill a buffer that it then discards.
+                // Try the shared pool of large buffers only the first time that this request needs a large buffer. If the pool has none,
+                // keep growing the request's own buffer, which is added to the pool afterwards. Switching to a pooled buffer midway would
+                // discard that buffer, so the pool would never grow to meet the demand.
                 Some(declared) if arrived <= declared.min(BODY_BYTES_MAX) => {
                     if self.held.capacity() < growth_step(LARGE_REQUEST_BYTES) {
                         self.loan = reserve_declared(&mut self.held, declared, step);
@@ -180,8 +184,8 @@ impl Stream {
         self.held = held;
     }
 
-    /// Starts the read timeout for a request whose first bytes were [buffered](Self::hold) without being parsed, unless it waits behind a
-    /// pending call.
+    /// Starts the read timeout for a request whose first bytes were [buffered](Self::hold) without being parsed. Does nothing while the
+    /// stream's previous call is still in flight.
     pub(super) fn begin(&mut self, now: Instant) {
         if !self.intake.is_busy() {
             self.since.get_or_insert(now);
@@ -199,7 +203,8 @@ impl Stream {
         self.intake.answered();
     }
 
-    /// Replaces the number of the pending call.
+    /// Records that the stream's call is in flight under the ID `number`. The ID changes if a handler's future completes by leaving the
+    /// response to another task.
     pub(super) fn wait_for(&mut self, number: u64) {
         self.pending = Some(number);
     }

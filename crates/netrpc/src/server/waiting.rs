@@ -25,7 +25,8 @@ pub(super) struct WaitingBytes {
     of_connection: Arc<AtomicUsize>,
 }
 
-/// A guard that counts one waiting call's bytes towards the server's and the connection's totals until it is dropped.
+/// A guard for a call that is queued until the tower service is ready. It counts the call's bytes towards the server's and the connection's
+/// totals until it is dropped.
 pub(super) struct Charge {
     counts: WaitingBytes,
     bytes: usize,
@@ -40,10 +41,11 @@ impl WaitingBytes {
         Self { of_connection: Arc::default(), ..self.clone() }
     }
 
-    /// Counts a call whose request has this size. A request of any size is admitted while the server is below its limit.
+    /// Counts a call's request towards the memory limit for calls that are queued until the tower service is ready. A request of any size
+    /// is admitted while the server is below that limit.
     ///
     /// # Errors
-    /// The server is over its limit, and this call would take its connection's waiting bytes above [`CONNECTION_SHARE_BYTES`].
+    /// The server is over the limit, and this call would take the bytes that its connection has queued above [`CONNECTION_SHARE_BYTES`].
     pub(super) fn charge(&self, request_bytes: usize) -> Result<Charge, Fault> {
         let bytes = request_bytes + CALL_OVERHEAD_BYTES;
         let in_server = self.of_server.fetch_add(bytes, Relaxed);

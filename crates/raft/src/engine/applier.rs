@@ -25,7 +25,8 @@ pub(crate) struct Saved {
     image: Option<Arc<dyn Image>>,
 }
 
-/// Describes a snapshot to openraft.
+/// Converts a snapshot's metadata, and its parsed content if it is to be installed, into openraft's snapshot type. A `meta` of `None`
+/// stands for the empty initial state.
 pub(crate) fn snapshot_of(meta: Option<SnapshotMeta>, image: Option<Arc<dyn Image>>) -> SnapshotOf<Types, Saved> {
     let last = meta.as_ref().map(|meta| meta.last).unwrap_or_default();
     let last_membership = meta.as_ref().map(|meta| stored(last, &meta.configuration)).unwrap_or_default();
@@ -41,8 +42,8 @@ fn stored(at: Position, configuration: &Configuration) -> StoredMembershipOf<Typ
 impl RaftSnapshotBuilder<Types> for Adapter {
     type SnapshotData = Saved;
 
-    /// Returns the snapshot that was written last. The node writes snapshots itself, because an error here, such as a
-    /// full disk, would stop the engine.
+    /// Returns the most recent snapshot on disk instead of creating one. Snapshots are written outside openraft, because openraft shuts
+    /// down on any error from this method, such as a full disk.
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<Types, Saved>> {
         Ok(snapshot_of(self.0.state().snapshot.clone(), None))
     }

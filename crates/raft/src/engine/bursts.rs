@@ -5,38 +5,42 @@
 //! writes twice, and a batch job writes continuously. So, like a branch predictor, this module keeps a saturating
 //! counter for each position in a burst, of how often another write has followed.
 
-/// Number of positions in a burst of writes (first write, second write, and so on) that have a separate prediction score. Later positions
-/// share the last score.
+/// Number of counters that predict whether another Raft write will follow at once: one for the first write of a burst, one for the second,
+/// and so on. Later writes share the last counter.
 const PLACES: usize = 4;
 
-/// The minimum score at which the predictor expects another write to follow at once.
+/// The threshold of the saturating counters that predict bursts of Raft writes. At this value or above, another write is expected to follow
+/// at once.
 const SCORE_EXPECTING: u8 = 4;
 
 const SCORE_MAX: u8 = 8;
 
-/// Points that a position in a burst of writes loses from its prediction score when the burst ends there. It gains one point when another
-/// write follows.
+/// The amount by which the counter that predicts "another write follows the nth write of a burst" drops when no write follows. It rises by
+/// one when a write does follow.
 ///
-/// So its score rises only if more than three of four writes are followed by another.
+/// So a counter rises only if more than three of four such writes are followed by another.
 const END_PENALTY: u8 = 3;
 
 /// Predicts, from the lengths of earlier bursts of requests to one follower, whether another request with entries will follow at once.
 #[derive(Debug)]
 pub(super) struct Bursts {
     scores: [u8; PLACES],
-    /// Position of the last request in its burst, or `None` if that burst has ended.
+    /// The index of the latest AppendEntries request within the current run of back-to-back requests, capped at the last index of `scores`.
+    /// `None` if that run has ended.
     place: Option<usize>,
 }
 
 impl Default for Bursts {
-    /// Creates a predictor that, until it has learnt from real bursts, expects another write after three writes in a row.
+    /// Creates the initial state. Until real traffic has adjusted the scores, it predicts that a further Raft write will follow at once
+    /// only after three or more back-to-back writes.
     fn default() -> Self {
         Self { scores: [0, 0, SCORE_EXPECTING, SCORE_EXPECTING], place: None }
     }
 }
 
 impl Bursts {
-    /// Records a request with entries, which continues the burst unless that has ended.
+    /// Records that an AppendEntries request with entries was sent. It extends the current run of back-to-back requests, or starts a new
+    /// run if the last one has ended.
     pub(super) fn record_entries(&mut self) {
         if let Some(place) = self.place {
             self.scores[place] = (self.scores[place] + 1).min(SCORE_MAX);

@@ -35,7 +35,8 @@ pub struct Dialler {
 }
 
 impl Dialler {
-    /// Creates a dialler that selects the server's route by `route`. It connects in plaintext unless you also call `tls`.
+    /// Creates a dialler for one of the protocols on a shared port. `route` says how to select it, such as by a first byte or an ALPN name.
+    /// It connects in plaintext unless you also call `tls`.
     pub fn new(route: Match) -> Self {
         Self {
             route,

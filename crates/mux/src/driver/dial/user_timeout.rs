@@ -111,7 +111,8 @@ fn undelivered(socket: &Socket) -> Option<Range<u64>> {
     const IPPROTO_TCP: u8 = 6;
     const INET_DIAG_INFO: u16 = 2;
     const REQUEST_BYTES: u32 = 72;
-    // Offsets of `idiag_wqueue` and of the attributes in the response, and of `tcpi_bytes_acked` in its attribute.
+    // Byte offsets in the kernel's netlink `sock_diag` response: of the field `idiag_wqueue`, and of the list of netlink attributes. The
+    // third is the offset of `tcpi_bytes_acked` within the attribute `INET_DIAG_INFO`.
     const QUEUED_AT: usize = 76;
     const ATTRIBUTES_AT: usize = 88;
     const ACKNOWLEDGED_AT: usize = 124;
@@ -130,7 +131,7 @@ fn undelivered(socket: &Socket) -> Option<Range<u64>> {
     }
     request.extend([0; 4].into_iter().chain([0xff; 8]));
 
-    // The kernel queues its response before `send` returns, so a non-blocking read finds the response.
+    // Send the netlink `sock_diag` request. The kernel queues the answer before `send` returns, so a non-blocking read finds it.
     let kind = socket2::Type::DGRAM.nonblocking();
     let mut kernel = Socket::new(AF_NETLINK.into(), kind, Some(NETLINK_SOCK_DIAG.into())).ok()?;
     let mut buffer = [0; 1024];
@@ -186,7 +187,7 @@ mod tests {
         assert!(!handle.undelivered().unwrap().is_empty());
         let (mut peer, _) = listener.accept().unwrap();
         io::Read::read_exact(&mut peer, &mut vec![0; written]).unwrap();
-        // This byte carries the last acknowledgement.
+        // Send one byte back. Its TCP segment also acknowledges all the data, so once it is readable, nothing is left unacknowledged.
         io::Write::write_all(&mut peer, &[0]).unwrap();
         stream.readable().await.unwrap();
         let end = end + written as u64;

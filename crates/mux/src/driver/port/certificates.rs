@@ -62,7 +62,8 @@ impl PortTls {
             TlsSource::Reloadable(tls) => tls.incoming(Incoming::TypeByte)?,
         };
         let names = &mut Arc::make_mut(&mut config).alpn_protocols;
-        // The routes decide which versions of HTTP are offered, and in which order.
+        // Replace the configuration's ALPN names for HTTP. The protocols registered on this port (`routes`) decide which HTTP versions are
+        // offered, and in which order.
         names.retain(|name| !HTTP_NAMES.iter().any(|http| http.as_bytes() == name));
         names.extend(routes.alpn_names().map(Vec::from));
         Some(config)

@@ -50,7 +50,7 @@ struct State {
     waiters: Arc<Waiters>,
     /// Wakes the `waiters`.
     waker: Waker,
-    /// The flusher's waker, stored here while the flusher has nothing to send.
+    /// The waker of the background task that flushes buffered TLS records. It is stored here while that task has nothing to send.
     idle_flusher: Option<Waker>,
     is_dropped: bool,
 }
@@ -127,7 +127,8 @@ pub(in crate::driver) struct Flusher {
 }
 
 impl Flusher {
-    /// Runs until the handle is dropped and the stream is closed.
+    /// Flushes the stream's buffered writes until the application drops its [`Handle`] to the stream, and then closes the stream
+    /// gracefully.
     pub(in crate::driver) async fn run(self) -> Reason {
         let dropped = poll_fn(|cx| {
             let mut state = self.state.lock();

@@ -24,8 +24,9 @@ use crate::{
 pub(super) struct HandOver {
     pub(super) settings: Settings,
     pub(super) table: RouteTable,
-    /// The queue of accepted connections for each route, by route index. The senders are weak, so that each route's `Incoming` ends
-    /// when the port stops and drops the strong senders.
+    /// One queue of accepted connections for each protocol registered on the port, indexed like `table.routes`.
+    ///
+    /// The senders are weak, so that the application's `Incoming` streams end when the port stops and drops the strong senders.
     pub(super) queues: Vec<mpsc::WeakSender<Connection>>,
     #[cfg(feature = "tls")]
     pub(super) tls: Option<PortTls>,
@@ -64,8 +65,10 @@ impl PortRules for HandOver {
         self.tls.as_ref()?.config(&self.table)
     }
 
-    /// Passes the connection to its route's queue. The future runs until the connection closes, so the connection keeps counting
-    /// against the limits, and a graceful shutdown waits for it.
+    /// Queues the connection for the application, which accepts it from the `Incoming` of the protocol with index `route`.
+    ///
+    /// The future runs until the connection closes, so the connection keeps counting towards the port's connection limits, and a graceful
+    /// shutdown waits for it.
     fn serve_own(&self, route: usize, io: Stream, entry: Arc<Entry>) -> ServingOwn<'_> {
         let name = &self.table.routes[route].0;
         tracing::debug!(peer = %entry.peer(), route = name, tls = io.is_tls(), "connection routed");

@@ -17,7 +17,8 @@ use crate::{
     server::{End, RpcService},
 };
 
-/// Number of writes of deferred frames, after which the task reads requests and yields to other connections.
+/// Maximum number of socket writes that one poll spends on queued frames of large responses and streaming calls. The task then reads
+/// requests and yields to other connections.
 pub(super) const WRITES_PER_TURN: usize = 4;
 
 impl<IO, S, F> SessionServer<IO, S, F>

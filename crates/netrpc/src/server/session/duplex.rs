@@ -39,7 +39,8 @@ where
         }
     }
 
-    /// Like [`pump`](Self::pump), but sends output only if `has_turn` is true.
+    /// Passes `input` to the streaming call on the stream `key`, and sends that call's buffered output if `has_turn` says that this stream
+    /// may write to the socket now.
     ///
     /// Otherwise a stream with output joins the [round-robin queue](super::deferred). Returns `None` if the stream has no streaming call.
     pub(super) fn pump_pipe(&mut self, key: StreamKey, input: &[u8], has_turn: bool) -> Option<()> {
@@ -54,8 +55,9 @@ where
             self.close(key);
             return Some(());
         }
-        // Input that arrived before the call's initial response is still in the stream's buffer, and has to be delivered first. Bytes that
-        // arrived together with the request have already been credited to the window, so the call's first reads must not credit them again.
+        // Input that arrived before the handler turned this call into a streaming call is still in the stream's buffer, and has to be
+        // delivered first. The peer already got flow-control credit for bytes that arrived together with the request, so reading them must
+        // not grant it again.
         let mut early = entry.stream.take_held();
         entry.charge_held(&self.input_bytes);
         entry.uncredited = entry.uncredited.saturating_add(input.len() as u32);
@@ -76,7 +78,8 @@ where
         let is_credited_ahead = flow == Some(Flow::Continue) && !has_window;
         let credit = (entry.uncredited as usize).saturating_sub(if is_credited_ahead { 0 } else { unread });
         entry.uncredited -= credit as u32;
-        // A stream that waits only for its window needs no queue: `Event::Writable` resumes it.
+        // If output remains, queue the stream for when the connection's output has drained, or for its next round-robin turn. A stream that
+        // merely lacks flow-control credit is not queued, because `Event::Writable` resumes it.
         if pumped.has_more && is_behind && !std::mem::replace(&mut entry.blocked_on_peer, true) {
             self.forget_closed_streams();
             self.blocked_on_peer.push_back(key);

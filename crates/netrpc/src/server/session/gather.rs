@@ -6,9 +6,10 @@
 
 #[derive(Debug, Default)]
 pub(super) struct Gather {
-    /// How many calls of the most recently started batch are still pending.
+    /// The number of replies that are expected shortly: the calls still pending among those that started together in the latest poll that
+    /// left any new call pending.
     ///
-    /// Their replies are expected soon. Older calls are not counted, because they are presumably waiting for something other than a thread.
+    /// Older calls are not counted, because they are presumably waiting for I/O or an event, and not just for their task to be scheduled.
     expected: u16,
     has_yielded: bool,
 }

@@ -78,8 +78,9 @@ where
         Some(polled.map_ok(|bytes| Read { bytes, wanted, in_input }))
     }
 
-    /// Buffers a part of a frame. A frame is parsed only once it is complete, because Go's reader sees no part of the frame
-    /// earlier either. The stream's window limits the buffered bytes.
+    /// Buffers a part of a yamux data frame without parsing it. The stream's window limits the buffered bytes.
+    ///
+    /// Parsing normally waits for the whole frame, to match Consul, whose yamux library passes only complete frames to net/rpc.
     pub(super) fn keep(&mut self, key: StreamKey, bytes: &[u8], now: Instant) {
         let Some(entry) = self.session.get_mut(key) else { return };
         if entry.stream.is_closed() {

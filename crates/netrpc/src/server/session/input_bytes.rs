@@ -7,7 +7,7 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering::Relaxed},
 };
 
-/// The kinds of input that are counted.
+/// The categories of received or expected request bytes that a yamux session counts towards its memory limits.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Input {
     /// Bytes of requests that are incomplete, or that wait behind a pending call.
@@ -20,7 +20,9 @@ pub(super) enum Input {
 
 const KINDS: usize = 3;
 
-/// The totals of all streams of a session. Only the session's task uses them; they are atomic so that this task is `Send`.
+/// The request bytes that all streams of a session keep in memory, with one total for each [`Input`] category.
+///
+/// Only the session's task uses the totals. They are atomic so that this task is `Send`.
 #[derive(Clone, Debug, Default)]
 pub(super) struct InputBytes(Arc<[AtomicUsize; KINDS]>);
 
@@ -36,7 +38,8 @@ impl InputBytes {
     }
 }
 
-/// One stream's part of the totals. It allocates only when it is first set above zero, which a small call never does.
+/// A guard that counts one stream's buffered request bytes in its session's totals, and subtracts them when dropped. It allocates only once
+/// a count is above zero, which a small call avoids.
 #[derive(Debug, Default)]
 pub(super) struct Charge(Option<Box<Share>>);
 
@@ -52,7 +55,8 @@ impl Charge {
         self.0.as_ref().map_or(0, |share| share.bytes[kind as usize])
     }
 
-    /// Sets this stream's bytes of one kind, and changes the total by the difference.
+    /// Sets the number of input bytes of the category `kind` that this stream accounts for, and adjusts the session's `totals` by the
+    /// difference.
     #[inline]
     pub(super) fn set(&mut self, totals: &InputBytes, kind: Input, bytes: usize) {
         if bytes != self.get(kind) {

@@ -55,7 +55,8 @@ where
             }
             // The sender still has credit, and yamux would send no window update for less than half a window anyway.
             _ if has_window => {}
-            // The server is pausing this request, so the wait must not count towards the request's read timeout.
+            // The server withholds flow-control credit because it is short of memory. That delay is not the client's fault, so restart the
+            // request's read timeout.
             Flow::Hold => entry.stream.restart_timeout(now),
             Flow::Continue => {
                 let bytes = std::mem::take(&mut entry.uncredited);
@@ -89,7 +90,7 @@ where
         self.charge_memory_except(0);
     }
 
-    /// Reports the session's buffered input and output to the server's memory account, leaving out `bytes` of the input.
+    /// Tells the server-wide memory limiter how many bytes of input and output this session buffers, leaving out `bytes` of the input.
     #[inline]
     pub(super) fn charge_memory_except(&mut self, bytes: usize) {
         if let Some(account) = &mut self.processor.memory {

@@ -65,7 +65,7 @@ where
     S: RpcService<F>,
     F: Future<Output = Result<Answer, Fault>> + Unpin,
 {
-    /// Adds a stream to `large_pending`, unless it is queued already.
+    /// Queues a stream whose next call has to wait because it may have a large response. Does nothing if the stream is queued already.
     pub(super) fn queue_large(&mut self, key: StreamKey) {
         if let Some(entry) = self.session.get_mut(key)
             && !std::mem::replace(&mut entry.large_pending, true)
@@ -104,9 +104,10 @@ where
         }
     }
 
-    /// Keeps this connection's costly reads from starting in the worker pool while the backlogs are at
-    /// [`BACKLOG_BYTES_STOP_SERVING`], because their responses would probably be large too. Releases the reads below
-    /// that limit.
+    /// Pauses or resumes this connection's expensive read-only calls, which run on the worker pool.
+    ///
+    /// They do not start while the session has at least [`BACKLOG_BYTES_STOP_SERVING`] of unsent responses, because their responses would
+    /// probably be large too.
     pub(super) fn hold_reads_while_full(&mut self) {
         let is_full = self.session.backlog_bytes_total() >= BACKLOG_BYTES_STOP_SERVING;
         if std::mem::replace(&mut self.holds_reads, is_full) != is_full {
@@ -114,8 +115,10 @@ where
         }
     }
 
-    /// Resets abandoned streams if their backlogs keep costly reads from starting, and releases the reads once there is
-    /// room.
+    /// If expensive read-only calls are paused because too many response bytes are unsent, frees memory by resetting streams that the
+    /// client has stopped reading.
+    ///
+    /// The calls are resumed once the unsent bytes are below the limit.
     pub(super) fn make_room_for_held_reads(&mut self, now: Instant) {
         if self.holds_reads {
             if reads_are_waiting() {
@@ -156,7 +159,8 @@ where
         }
         // While the socket itself is full, every stream stalls, so a stall is no evidence against a single stream.
         let flows = self.unsent.len() == 0;
-        // This runs after each response, so a search of all streams each time would make a burst of responses quadratic.
+        // Skip the scan for abandoned streams if none can be half-closed or timed out yet. This function is called after every response, so
+        // scanning all streams each time would be quadratic.
         if !(self.has_ended_backlog || flows && self.next_stall <= now) {
             return;
         }
@@ -186,8 +190,8 @@ where
         }
     }
 
-    /// If this stream is half-closed and has unsent response bytes, records that, so that [`reset_unread`](Self::reset_unread) does not
-    /// skip its next search for abandoned streams.
+    /// If the client has half-closed this stream while response bytes are unsent, sets a flag that makes
+    /// [`reset_unread`](Self::reset_unread) look for such streams when memory is needed.
     #[inline]
     pub(super) fn note_ended_backlog(&mut self, key: StreamKey) {
         self.has_ended_backlog |=

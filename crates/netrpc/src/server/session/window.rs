@@ -18,7 +18,7 @@ impl<IO, S, F> SessionServer<IO, S, F> {
     pub(super) fn promise_window(&mut self, key: StreamKey) -> bool {
         if let (Some(account), Some(entry)) = (&self.processor.memory, self.session.get_mut(key))
             && let bytes = entry.stream.missing().min(PROMISED_BYTES_MAX)
-            // A smaller grant is not worth a window update frame.
+            // Extra flow-control credit of half a window or less is not worth a window update frame.
             && bytes > HALF_WINDOW_BYTES
             && account.can_promise(bytes)
         {
@@ -30,7 +30,8 @@ impl<IO, S, F> SessionServer<IO, S, F> {
         false
     }
 
-    /// Counts the bytes that have arrived against the stream's extra window. Only the bytes beyond it use up the ordinary window.
+    /// Deducts newly received bytes from the flow-control credit that the stream was granted in advance for a large request. Only bytes
+    /// beyond that credit count against its normal window.
     #[inline]
     pub(super) fn use_promised_window(&mut self, key: StreamKey) {
         if self.input_bytes.get(Input::Promised) > 0
