@@ -46,7 +46,7 @@ struct Inner {
 enum Way {
     /// The client has a fixed list of servers, and uses one of them at a time.
     Given(Servers),
-    /// It uses all servers that a [`Cluster`](crate::Cluster) has discovered.
+    /// The client uses all servers that a [`Cluster`](crate::Cluster) has discovered.
     Found(DiscoveredServers),
 }
 

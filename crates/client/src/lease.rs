@@ -6,15 +6,17 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::CallError;
 
-/// The minimum time between the start of a failed request to confirm a lease and the next such request.
+/// After a request that checks whether a lock or session is still held has failed, the next check starts this long after the failed one
+/// began, or when the lease expires if that is sooner.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
-/// The upper limit on the timeout of one request to confirm a lease.
+/// The upper limit on the timeout of one request that asks a server whether a lock or session is still held.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
-/// The timeout of a request to confirm a lease is at most the lease's duration divided by this number, so that an unresponsive server
-/// leaves time to try another.
+/// A request that checks whether a lock or session is still held times out after at most the lease's duration divided by this number. An
+/// unresponsive server thus leaves time to try another.
 const ANSWER_PART: u32 = 4;
 
-/// The timing of a lease. It is valid for `span` from the moment at which the last confirmed request was sent.
+/// Tracks how long the client may assume that it still holds a lock or session. That is `span`, counted from when it sent the last request
+/// to which a server replied that it does.
 ///
 /// Counting from the request, and not from the reply, errs on the safe side when a reply is delayed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,21 +24,22 @@ pub(crate) struct Lease {
     span: Duration,
     every: Duration,
     until: Instant,
-    /// The time at which the next request to confirm the lease is due.
+    /// The time at which to ask a server again whether the lock or session is still held.
     next: Instant,
 }
 
-/// Reason for the end of a lease.
+/// The reason why the client can no longer assume that it holds a lock or session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum End {
-    /// A server replied that the leased lock or session is gone.
+    /// A server replied that the client has lost the lock, or that the session does not exist.
     Denied,
-    /// The lease expired before any server confirmed it.
+    /// No server confirmed in time that the lock or session is still held.
     Unconfirmed,
 }
 
 impl Lease {
-    /// Creates a lease that was confirmed by a request sent at `asked`, and is to be confirmed again after `every`.
+    /// Creates the lease on a lock or session that a server has confirmed in reply to a request sent at `asked`. The lease lasts for `span`
+    /// from then, and the next check is due after `every`.
     pub(crate) fn new(span: Duration, every: Duration, asked: Instant) -> Self {
         Self { span, every, until: asked + span, next: asked + every }
     }
@@ -49,14 +52,14 @@ impl Lease {
         self.next = (asked + ASK_AGAIN).min(self.until);
     }
 
-    /// Returns the timeout for a request that is sent now, or `None` if the lease has expired.
+    /// Returns the timeout for a check of the lock or session that is sent now, or `None` if the last confirmation has expired.
     fn answer_within(&self, now: Instant) -> Option<Duration> {
         let left = self.until.saturating_duration_since(now);
         Some(left.min(self.span / ANSWER_PART).min(ANSWER_MAX)).filter(|limit| !limit.is_zero())
     }
 
-    /// Keeps confirming the lease until it ends. `ask` sends one request with the given timeout, and returns whether
-    /// the fact still holds.
+    /// Periodically checks a lock or session, until a server says that it is lost or the last confirmation expires. `ask` sends one request
+    /// with the given timeout, and returns whether it is still held.
     pub(crate) async fn keep<F>(mut self, ask: impl Fn(Duration) -> F) -> End
     where
         F: Future<Output = Result<bool, CallError>>,

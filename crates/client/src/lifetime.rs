@@ -6,9 +6,9 @@ use proconsul_types::MethodRow;
 
 use crate::Options;
 
-/// Returns the default timeout for a call of `row` with this body, or `None` if it has no limit.
+/// Returns the default timeout for a call of the method that `row` describes, with this request body. `None` means no limit.
 ///
-/// A blocking query gets its wait time, plus the server's jitter, plus [`Options::hold`] for a change of leader. Any
+/// A blocking query gets its wait time, plus the server's jitter, plus the time allowed for a leader election ([`Options::hold`]). Any
 /// other call gets [`Options::call_timeout`].
 pub fn lifetime(row: &MethodRow, body: &[u8], options: &Options) -> Option<Duration> {
     let Options { call_timeout, hold, default_query_time, max_query_time, .. } = *options;

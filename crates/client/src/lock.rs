@@ -86,7 +86,7 @@ pub struct Lock {
 
 /// The leader's confirmation that a session holds a key.
 struct Acquired {
-    /// When the confirmation was requested.
+    /// When the client sent the read which showed that the session holds the key.
     asked: Instant,
     index: u64,
 }
@@ -197,7 +197,7 @@ impl Session {
         let span = unconfirmed(self.lock_delay());
         let (session, question, tell) = (&self, &self.question(&key), &held_until);
         // The lock is monitored in two ways. A blocking query reports a change to the key at once, but reports nothing if its server is
-        // unresponsive. Periodic reads, which renew a local lease, detect that case.
+        // unresponsive. Periodic reads detect that case: the lock counts as lost if none of them succeeds within `span`.
         let mut watch = self.client().watch::<Get>(question.clone());
         let taken = async move { while session.holds(&next(&mut watch).await) {} };
         let confirmed = Lease::new(span, span / CONFIRMATIONS, asked).keep(|limit| async move {
@@ -219,7 +219,7 @@ impl Session {
         // Give the former holder the rest of the lock delay to stop its work. The servers enforce that delay against
         // other sessions, and this wait enforces it against the other tasks of this session.
         if end == End::Unconfirmed {
-            // The wait ends early if the holder drops its `Lock`. Either way, the session's other tasks may then lock the key.
+            // This delay ends early if the application drops its `Lock`. After it, other tasks of the same session may take the lock.
             let _ = timeout(span / 2, held_until.closed()).await;
         }
         if let Some(claim) = claim.upgrade() {
@@ -293,8 +293,8 @@ impl Lock {
     /// The key stays locked for as long as the session has another `Lock` on it that was lost and has not been dropped.
     ///
     /// # Errors
-    /// [`CallError`]: the key may still be held. If the release may have been applied, the session ends. Otherwise the
-    /// release is retried in the background, as for a dropped lock.
+    /// [`CallError`]: the key may still be held. If the release may have been applied, the session ends. Otherwise the release is retried
+    /// in the background, as for a dropped lock, unless the server has denied it.
     pub async fn release(mut self) -> Result<bool, CallError> {
         let Some(first_result) = self.held.end() else { return Ok(self.is_held()) };
         // Dropping the lock stops the task that monitors it.

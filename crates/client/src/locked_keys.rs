@@ -48,8 +48,8 @@ impl LockedKeys {
         self.change(key, |state| state.uses += 1);
     }
 
-    /// Decrements the key's reference count. If it reaches zero while the session holds the key, this queues a release, and returns that
-    /// write's place in the queue.
+    /// Decrements the key's reference count. If it reaches zero while the session holds the key, the caller must send an unlock request,
+    /// and gets that request's position in the key's queue of writes.
     pub(crate) fn end_use(&self, key: &GoStr) -> Option<Ticket> {
         self.change(key, |state| {
             state.uses -= 1;

@@ -38,7 +38,8 @@ pub struct Watching {
     failures: u32,
     /// The number of consecutive blocking queries that returned at once with unchanged data. The watch backs off if this grows.
     quick: u32,
-    /// The wait time of the blocking queries, which is needed to detect a reply that came early. See [`with_wait`](Self::with_wait).
+    /// The longest time for which a server should block each query. An unchanged reply that comes sooner may mean that the server has
+    /// restored a snapshot. See [`with_wait`](Self::with_wait).
     wait: Duration,
     recheck: Recheck,
 }

@@ -24,7 +24,7 @@ const NO_FIELDS: &[u8] = &[0x80];
 pub(super) enum AddressSource {
     /// The host names and addresses that the user gave. The servers at those addresses are asked for the addresses of the other servers.
     Seeds(Vec<String>),
-    /// The lists that the cluster streams through `WatchServers`.
+    /// The lists of server addresses that the cluster sends on its `WatchServers` gRPC stream.
     #[cfg(feature = "grpc")]
     Lists {
         lists: tokio::sync::watch::Receiver<Arc<[String]>>,
@@ -111,7 +111,8 @@ impl ServerTracker {
         }
     }
 
-    /// Resolves the source's names. Returns their addresses, and the errors of the names that could not be resolved.
+    /// Resolves the configured seeds, or the server addresses from the `WatchServers` stream. Returns the socket addresses, and an error
+    /// for each name that could not be resolved.
     async fn look_up(&self) -> (BTreeSet<SocketAddr>, Vec<DialError>) {
         let (mut found, mut failed) = (BTreeSet::new(), Vec::new());
         for name in self.source.names() {
@@ -124,8 +125,10 @@ impl ServerTracker {
         (found, failed)
     }
 
-    /// Asks a server for the cluster's Raft peers. If the source is a streamed list, which is already complete, the
-    /// call only checks that a server responds, and no peers are returned.
+    /// Asks a server for the cluster's Raft peers.
+    ///
+    /// If the addresses come from the `WatchServers` stream, which lists all servers already, the call only checks that a server responds,
+    /// and no peers are returned.
     async fn listed(&self) -> Result<Vec<SocketAddr>, RouteError> {
         let question = Outgoing {
             method: Peers::ROW.name,

@@ -106,7 +106,8 @@ pub struct ServerWatch {
     lists: Receiver<Arc<[String]>>,
 }
 
-/// A channel for generated clients, which sends calls to the current server of a [`ServerWatch`].
+/// A channel for generated gRPC clients. It sends calls to whichever Consul server its [`ServerWatch`] is connected to, and so follows that
+/// watch's failover between servers.
 ///
 /// Each attempt of a call goes to the server that is current at that time, and stays there. Open streams continue on
 /// their server after the watch has moved to another one.
@@ -119,8 +120,9 @@ pub struct WatchedChannel {
 }
 
 impl ServerWatch {
-    /// Starts a watch with these addresses. Each is `host:port`, and a host name may resolve to several servers. This
-    /// must be called within a tokio runtime.
+    /// Starts a background task that connects to one of the Consul servers at `addresses`, and fails over to another when it fails.
+    ///
+    /// Each address is `host:port`, and a host name may resolve to several servers. This must be called within a tokio runtime.
     ///
     /// # Errors
     /// The token cannot be sent as metadata.
@@ -137,7 +139,7 @@ impl ServerWatch {
         let names = addresses.into_iter().map(Into::into).collect();
         let (tell_calls, in_use) = channel(None);
         let (tell_list, lists) = channel(Arc::default());
-        // The watch's own calls are not retried, because their failure should move it to another server.
+        // The background task's probes and its `WatchServers` stream are not retried, because their failure should trigger a failover.
         let own = GrpcChannel::new("", options.port.clone(), GrpcOptions { retries: false, ..options.channel });
         let calls = own.gated(&options.channel, in_use, NOBODY_WAIT_MAX);
         let servers = ServerRotation::default();
@@ -219,8 +221,8 @@ impl Runner {
         let result = self.use_server(&server).await;
         self.tell_calls.send_replace(None);
         self.tell.send_replace(None);
-        // Setting the server again closes the connection once its last stream has ended, so that it is not kept open
-        // during the backoff.
+        // `set_server` retires the channel's connection even if the address is the same. The connection then closes once its last stream
+        // has ended, and is not kept open during the backoff.
         self.channel.set_server(&server);
         result.err().unwrap_or_else(|| Status::unavailable("the server has ended"))
     }

@@ -34,25 +34,25 @@ impl KeyUse {
 
     /// Locks the key if that is possible now.
     pub(super) async fn lock(&self) -> WriteResult {
-        // The task holds its own counted reference to the key. If the caller is cancelled, that is the last reference, and dropping it
-        // releases the lock.
+        // A locked key is unlocked when its last `KeyUse` is dropped. The task spawned below gets one too, so that it unlocks the key again
+        // if the caller has been cancelled in the meantime.
         let own_use = Self::begin(&self.session, self.entry.clone());
         let (session, entry) = (self.session.clone(), self.entry.clone());
         let ticket = session.locked_keys().queue_write(&entry.key);
         let writing = tokio::spawn(Span::current().instrument(async move {
             let result = lock_in_turn(&session, &entry, ticket).await;
-            // If this queues a release, it does so before this write ends, so that `Session::close` waits for the
-            // release too.
+            // Dropping the last `KeyUse` queues an unlock request. Do that before the lock request is marked as finished, so that
+            // `Session::close`, which waits for all queued requests, waits for the unlock too.
             drop(own_use);
             session.locked_keys().end_write(&entry.key, ticket);
             result
         }));
-        // The task is cancelled only with its runtime.
+        // Nothing aborts the task `writing`, so the join fails only if it panics or the runtime shuts down.
         writing.await.unwrap_or(Ok(false))
     }
 
-    /// Gives up this counted reference to the key. If it was the last and the session holds the key, this starts the release, and returns a
-    /// receiver for the result of its first attempt.
+    /// Ends this use of the locked key. If the session holds the key and has no other use of it, this spawns a task that unlocks the key,
+    /// and returns a receiver for the result of its first attempt.
     pub(super) fn end(&mut self) -> Option<oneshot::Receiver<WriteResult>> {
         if std::mem::replace(&mut self.has_ended, true) {
             return None;
@@ -64,7 +64,7 @@ impl KeyUse {
                 let releasing = release(self.session.clone(), self.entry.clone(), ticket, report);
                 runtime.spawn(Span::current().instrument(releasing));
             }
-            // Without a runtime nothing can be sent, and only the session's end can free the key.
+            // Without a tokio runtime the unlock request cannot be sent. So abandon the Consul session, whose end frees its locks.
             Err(_) => {
                 self.session.give_up();
                 self.session.locked_keys().end_write(self.key(), ticket);
@@ -81,6 +81,8 @@ impl Drop for KeyUse {
 }
 
 /// Releases a key. A failed release is retried as long as it has certainly not been applied and the session is alive.
+///
+/// It is not retried if the server has denied it, or if a newer lock or release of the key has superseded it.
 async fn release(session: Session, entry: DirEntry, mut ticket: Ticket, report: oneshot::Sender<WriteResult>) {
     let mut report = Some(report);
     loop {

@@ -22,7 +22,7 @@ pub struct ServiceNames {
     pub peer: GoStr,
     /// The datacenter whose services are listed. If it is empty, the datacenter of the connected server is used.
     pub datacenter: GoStr,
-    /// The ACL token with which the view subscribes.
+    /// The ACL token for the subscription to the list of services.
     pub token: Token,
 }
 
@@ -72,7 +72,8 @@ pub struct Names {
     names: BTreeMap<GoStr, ServiceName>,
 }
 
-/// The current config entries in an [`Entries`] view, keyed by name. Each streamed event adds, replaces or removes an entry.
+/// The local copy of the config entries that an [`Entries`] subscription selects, keyed by name. Each streamed event adds, replaces or
+/// removes an entry.
 #[derive(Debug, Default)]
 pub struct EntriesByName(BTreeMap<GoStr, ConfigEntry>);
 

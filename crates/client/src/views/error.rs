@@ -33,7 +33,7 @@ pub(super) fn is_refusal(status: &Status) -> bool {
     is_answer(status)
         && match status.code() {
             Code::InvalidArgument | Code::PermissionDenied | Code::Unauthenticated | Code::Unimplemented => true,
-            // Consul sends the error texts of net/rpc with this code.
+            // Consul reports its ordinary RPC errors, such as "ACL not found", as `UNKNOWN`, so the message has to decide.
             Code::Unknown => WireText::from_peer(status.message()).is_some_and(|text| !text.advice().may_retry()),
             _ => false,
         }

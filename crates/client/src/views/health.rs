@@ -56,7 +56,7 @@ impl ServiceHealth {
         Self { service: service.into(), ..Self::default() }
     }
 
-    /// Returns the topic whose view gives the same result as this request.
+    /// Converts a `Health.ServiceNodes` request into a subscription whose locally maintained result equals that request's reply.
     ///
     /// Returns `None` if the events lack the necessary data: for ingress gateways, sameness groups, merged central
     /// configuration, and results sorted by distance.

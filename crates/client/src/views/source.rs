@@ -21,7 +21,7 @@ use crate::{
     servers::Servers,
 };
 
-/// The backoff between attempts to connect to a server port for subscriptions. All views share one backoff.
+/// The backoff between attempts to connect to a server port for event subscriptions. All subscriptions of one source share it.
 pub const SUBSCRIBE_REDIAL: Backoff = Backoff { first: Duration::from_millis(200), most: Duration::from_secs(10) };
 
 /// The stream of decoded messages that an open event subscription delivers.
@@ -32,8 +32,8 @@ pub trait Source: Send + Sync + 'static {
     /// Opens a subscription.
     fn subscribe(&self, request: SubscribeRequest) -> BoxFuture<'static, Result<Subscribed, Status>>;
 
-    /// Opens a subscription for a view that has seen the index `seen`, and whose last `failures` subscriptions have
-    /// failed.
+    /// Opens an event subscription for a client whose local copy of the data has reached the Raft index `seen`, and whose last `failures`
+    /// subscriptions have failed.
     ///
     /// A source with several servers can use this to skip servers that lag behind.
     fn resubscribe(
@@ -64,16 +64,16 @@ impl Source for GrpcChannel {
     }
 }
 
-/// A [`Source`] that subscribes on the server ports of a cluster. All views use one server, and move to the next when
-/// it fails.
+/// A [`Source`] that opens event subscriptions on the RPC ports of a cluster's servers. New subscriptions all go to one server, and to the
+/// next when that server fails.
 ///
 /// A server counts as failed if it cannot be reached or its connection is lost. It also counts as failed if it ends a
 /// subscription without an error, because it is stopping, or with `UNAVAILABLE`, `RESOURCE_EXHAUSTED` or
 /// `UNIMPLEMENTED`. Subscriptions also leave a server that is cut off from its leader while another server has one. A
 /// second connection, for net/rpc, checks for that.
 ///
-/// A view rejects a snapshot that is older than its last state until it has tried every other server. If all of them
-/// are behind, as after the restore of a backup, it accepts the older state.
+/// If a server's initial snapshot is older than the data that the subscriber already has, the subscription fails over too. Once every
+/// server has been tried, as after the restore of a backup, the older data is accepted.
 #[derive(Clone, Debug)]
 pub struct ServerPorts(Arc<Ports>);
 

@@ -18,7 +18,8 @@ use super::{
 /// no readers for the longest time.
 pub const VIEWS_MAX: usize = 8192;
 
-/// A cache of views that share a source, with one view for each topic.
+/// A cache of materialized views, which are local copies of server state that event subscriptions keep current. Readers of the same topic
+/// share one view and its subscription.
 ///
 /// A view stays subscribed for [`IDLE_TTL`](super::IDLE_TTL) after its last reader is gone, so that the next reader
 /// need not wait for a snapshot. Clones share the cache. Idle views stop when the last clone is dropped.
@@ -74,12 +75,12 @@ impl<T: Topic> Views<T> {
         Ok(view)
     }
 
-    /// Returns the number of cached views, including views that have no readers.
+    /// Returns the number of materialized views (subscribed topics) in this cache, including those without readers.
     pub fn len(&self) -> usize {
         self.0.views.lock().len()
     }
 
-    /// True if there is no view.
+    /// Returns true if this cache has no materialized view of any topic.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }

@@ -59,7 +59,7 @@ pub enum UpdateError {
     /// The event's protobuf payload cannot be converted to the corresponding Rust type.
     #[error(transparent)]
     Content(#[from] ConvertError),
-    /// The view would hold more items than its limit.
+    /// Applying the event makes the local copy exceed this limit on its number of instances, services or config entries.
     #[error("there are more than {0} of them")]
     TooMany(usize),
     /// The view's filter cannot be evaluated.
@@ -70,7 +70,7 @@ pub enum UpdateError {
 /// A batch of the streamed updates that one Raft log entry has caused.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Updates {
-    /// The Raft index of the batch.
+    /// The index of the Raft log entry that has caused these updates.
     pub index: u64,
     /// The encoded size in bytes of the protobuf message that carried the batch.
     pub bytes: usize,

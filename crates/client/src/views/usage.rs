@@ -13,7 +13,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-/// Counts the handles of a view.
+/// Counts the readers of a materialized view (a local copy of server state), so that its subscription can stop when it has none.
 #[derive(Debug)]
 pub(super) struct HandleCount {
     handles: watch::Sender<usize>,
@@ -38,13 +38,13 @@ impl HandleCount {
         Handle(Arc::clone(self))
     }
 
-    /// Returns the time since which there is no handle; `None` while there is one.
+    /// Returns the time since which the materialized view has had no reader, or `None` while it has one.
     pub(super) fn idle_since(&self) -> Option<Instant> {
         let handles = self.handles.borrow();
         (*handles == 0).then(|| *self.idle_since.lock())
     }
 
-    /// Disables the view's idle timeout, so that it stops as soon as it has no handle.
+    /// Makes the materialized view stop its subscription as soon as it has no reader, without waiting for its idle timeout.
     pub(super) fn stay_no_longer(&self) {
         self.stays.store(false, Relaxed);
         self.handles.send_modify(|_| {}); // wakes whoever waits in `idle`

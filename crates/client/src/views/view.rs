@@ -34,23 +34,24 @@ const RESUMED_AFTER: Duration = Duration::from_secs(1);
 
 /// Describes what a view contains: the subscription to open, and how to fold its events into a state.
 pub trait Topic: Clone + fmt::Debug + Eq + Hash + Send + Sync + 'static {
-    /// The type of the view's state, which applies each event to itself and produces the value that readers get.
+    /// The type of the local copy of the subscribed data. It applies each streamed event to itself, and produces the value that readers
+    /// get.
     type Fold: Fold<Event = Update, Output: Send + Sync> + Send + 'static;
 
     /// Returns the subscription request. The view fills in the index from which to resume.
     fn request(&self) -> SubscribeRequest;
 
-    /// Returns an empty state.
+    /// Returns an empty local copy of the subscribed data, to which the streamed events will be applied.
     ///
     /// # Errors
     /// The filter expression is invalid.
     fn fold(&self) -> Result<Self::Fold, FilterError>;
 }
 
-/// The type of the value that readers get from a view of the topic `T`.
+/// The value that readers get from a subscription to `T`, such as the list of a service's instances.
 pub type Output<T> = <<T as Topic>::Fold as Fold>::Output;
 
-/// Settings of views.
+/// The settings for resubscribing and caching materialized views, which are local copies of server state that events keep current.
 #[derive(Clone, Debug)]
 pub struct ViewOptions {
     /// The backoff before a view resubscribes after a failure. The default is [`VIEW_BACKOFF`].
@@ -83,7 +84,7 @@ pub struct View<T: Topic> {
     _handle: Handle,
 }
 
-/// State of a view that its task and its readers share.
+/// The state of a materialized view, shared between its readers and the background task that applies the streamed events.
 pub(super) struct Shared<T: Topic> {
     topic: T,
     core: Mutex<Core<T::Fold>>,
@@ -224,8 +225,8 @@ impl<T: Topic> Shared<T> {
             Err(status) => return self.ended(status),
         };
         loop {
-            // A subscription that resumes at the current index sends no event. If readers last saw an error, nothing
-            // would replace it. So after `RESUMED_AFTER` without a failure, they are given the state again.
+            // A subscription that resumes at the current index sends no event, so the error of the previous subscription would stay
+            // published to readers. Clear that error once the new subscription has lasted for `RESUMED_AFTER`.
             let has_failed = index > 0 && self.told.borrow().is_some();
             let next =
                 if has_failed { timeout(RESUMED_AFTER, messages.next()).await } else { Ok(messages.next().await) };
