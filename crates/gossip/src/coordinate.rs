@@ -15,7 +15,7 @@ const MOVE_SHARE: f64 = 0.25;
 const ADJUSTMENT_SAMPLES: usize = 20;
 /// Number of recent round-trip times for each member. Their median is used, which filters out spikes.
 const LATENCY_SAMPLES: usize = 3;
-/// Distance from the origin, in seconds, at which the pull towards it becomes strong.
+/// Keeps Vivaldi network coordinates from drifting: each update pulls a coordinate towards zero by `(distance / GRAVITY)²` seconds.
 const GRAVITY: f64 = 150.0;
 /// The maximum round-trip time that is accepted as a sample for the network coordinate.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(10);

@@ -34,7 +34,7 @@ pub trait Delegate {
         Bytes::new()
     }
 
-    /// Handles a message from another member's delegate.
+    /// Handles an application-level message from another gossip member, such as a Serf event or query.
     fn message(&mut self, message: &[u8], now: Instant) {
         let _ = (message, now);
     }
@@ -98,5 +98,5 @@ pub trait Delegate {
     }
 }
 
-/// For a memberlist without a layer above it.
+/// The delegate that does nothing, for using memberlist's failure detection without Serf or any other layer on top.
 impl Delegate for () {}

@@ -348,7 +348,7 @@ impl Driver {
         }
     }
 
-    /// Logs the refusals since the last report, one line for each cause with its count.
+    /// Logs the gossip packets, streams and members that were rejected since the last report, one line for each sender and cause.
     fn report(&self) {
         let troubles = self.shared.serf.lock().report_troubles();
         for (Trouble { from, member, refusal, .. }, count) in troubles {

@@ -13,7 +13,7 @@ use crate::shared_node::SharedNode;
 pub struct Interner(Arc<Mutex<HashSet<SharedNode>>>);
 
 impl Interner {
-    /// Returns the shared form of a node.
+    /// Interns a member's record: returns the stored record that equals `node`, or stores and returns `node` if there is none.
     pub(crate) fn share(&self, node: SharedNode) -> SharedNode {
         let mut nodes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(known) = nodes.get(&node) {

@@ -11,7 +11,7 @@ pub const KEYS_MAX: usize = 64;
 
 /// Length of the authentication tag behind a ciphertext, in bytes.
 const TAG_BYTES: usize = 16;
-/// Block size that version 0 pads to, in bytes.
+/// Version 0 of memberlist's encryption format pads each message to a multiple of this many bytes.
 const BLOCK_BYTES: usize = 16;
 
 /// The version of memberlist's format for encrypted messages.
@@ -19,7 +19,7 @@ const BLOCK_BYTES: usize = 16;
 pub(crate) enum SealVersion {
     /// Padded to whole blocks. Members with protocol version 1 write it.
     Padded = 0,
-    /// Not padded.
+    /// The message is encrypted without padding. Members with protocol version 2 or later write this format.
     Plain = 1,
 }
 

@@ -69,7 +69,7 @@ pub enum Transmit {
         to: SocketAddr,
         /// Name of the member at the destination address, if it is known.
         name: Option<Arc<str>>,
-        /// Bytes to send on it.
+        /// The request to write to the TCP stream once it is open.
         bytes: Vec<u8>,
         /// Time by which the answer must have come.
         deadline: Instant,
@@ -154,9 +154,9 @@ pub struct Memberlist<D> {
 pub struct Counts {
     /// Alive messages.
     pub alive: u64,
-    /// Suspicions.
+    /// The number of messages that have marked a member as suspected of having failed.
     pub suspect: u64,
-    /// Failures and leaves.
+    /// The number of messages that have marked a member as failed, or as having left the pool.
     pub dead: u64,
 }
 
@@ -204,8 +204,8 @@ impl<D: Delegate> Memberlist<D> {
         list
     }
 
-    /// Gossips an alive message with this member's current metadata. [`finished`](Self::finished) returns `ticket` once
-    /// the message has been gossiped.
+    /// Gossips an alive message with this member's current metadata. `ticket` is an optional ID of the caller's choice, which
+    /// [`finished`](Self::finished) reports once the message has been gossiped.
     pub fn announce(&mut self, ticket: Option<Ticket>, now: Instant) {
         self.incarnation = self.incarnation.saturating_add(1);
         let Identity { name, address, protocol, delegate_versions: [delegate_min, delegate_max, delegate_current] } =
@@ -339,7 +339,7 @@ impl<D: Delegate> Memberlist<D> {
     /// Queues a message about a member for gossip. It replaces any older queued message about the same member.
     fn broadcast(&mut self, about: &str, message: Vec<u8>, ticket: Option<Ticket>) {
         self.broadcasts.push(Some(about.into()), Bytes::from(message), ticket);
-        // The queue may also hold messages about members that were removed, so the size of the table does not limit it.
+        // The gossip queue needs a separate limit, because it may also hold messages about members that have left the member list.
         self.broadcasts.prune(self.config.members_max);
     }
 }

@@ -153,7 +153,7 @@ pub(crate) struct PushNode<'a> {
     #[wire(nil_when_empty)]
     pub(crate) meta: Cow<'a, [u8]>,
     pub(crate) incarnation: u32,
-    /// See [`State`](crate::State).
+    /// Whether the member is alive (0), suspected (1), dead (2) or has left (3). See [`State`](crate::State).
     pub(crate) state: i64,
     #[wire(nil_when_empty)]
     pub(crate) vsn: Cow<'a, [u8]>,

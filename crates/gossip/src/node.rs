@@ -20,26 +20,26 @@ pub(crate) fn check_names<const N: usize>(names: [&str; N]) -> Result<(), Refusa
     if names.iter().all(|name| name.len() <= NAME_BYTES_MAX) { Ok(()) } else { Err(Refusal::LongName) }
 }
 
-/// The ranges of protocol versions across a set of members. Each array has memberlist's range first, and then the
-/// delegate's.
+/// The ranges of protocol versions across a set of gossip members, for checking that they are compatible. Each array has the range for
+/// memberlist's protocol first, and then the range for Serf's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Agreement {
-    /// Lowest and highest version that all members understand.
+    /// The lowest and highest protocol version that all members understand: one pair for memberlist's protocol, and one for Serf's.
     understood: [(u8, u8); 2],
     /// Lowest and highest version that any member speaks.
     spoken: [(u8, u8); 2],
 }
 
 impl Default for Agreement {
-    /// Returns the ranges of an empty set, to which any member can be added.
+    /// Returns the protocol version ranges of a pool without members, which restrict nothing.
     fn default() -> Self {
         Self { understood: [(u8::MIN, u8::MAX); 2], spoken: [(u8::MAX, u8::MIN); 2] }
     }
 }
 
 impl Agreement {
-    /// Returns the ranges with one more member, or `None` if that member and the others do not all understand each
-    /// other.
+    /// Returns the pool's protocol version ranges after adding `member`, or `None` if some member would then speak a version that another
+    /// does not understand.
     pub(crate) fn with(self, member: Versions) -> Option<Self> {
         let Versions { min, max, current, delegate_min, delegate_max, delegate_current } = member;
         let mut both = self;

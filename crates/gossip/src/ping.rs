@@ -21,7 +21,8 @@ pub const PROBED_MEMBERS_MAX: usize = 1024;
 /// Sequence number of the ping, which its ack repeats.
 const NUMBER: u32 = 1;
 
-/// Builds requests to a member and reads its responses, without joining the pool.
+/// Builds memberlist (gossip) requests for diagnostics, and reads the responses. It can ping an agent or ask for its member list, without
+/// joining the gossip pool.
 #[derive(Clone, Debug, Default)]
 pub struct Probe {
     source: String,
@@ -36,11 +37,11 @@ pub enum Reply {
     Ack,
     /// Members of the pool, [`PROBED_MEMBERS_MAX`] at most.
     Members(Vec<Member>),
-    /// The pool is encrypted, and the probe has no key.
+    /// The probed agent encrypts its gossip, but this probe was given no encryption key.
     Encrypted,
     /// The pool is encrypted with another key.
     OtherKey,
-    /// The pool has no key, and the probe is encrypted.
+    /// The probed agent gossips in plaintext, and so has rejected this probe's encrypted request.
     InClear,
     /// The member has refused the request with this error message.
     Error(String),
@@ -80,7 +81,7 @@ impl Probe {
         (!self.keyring.is_empty()).then_some((&self.keyring, SealVersion::Plain))
     }
 
-    /// Reads a packet that came in answer.
+    /// Interprets a UDP packet that was received in response to the ping from [`packet`](Self::packet).
     pub fn read_packet(&self, packet: &[u8]) -> Reply {
         // A pool in transition to encryption may answer in clear.
         let Ok(message) = packet::unpack(packet, &self.keyring, false) else { return Reply::Foreign };

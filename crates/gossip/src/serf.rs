@@ -74,12 +74,13 @@ pub enum Event {
         query: QueryId,
         /// Name of the member.
         from: String,
-        /// Its answer.
+        /// The member's response to the query, or `None` if it only acknowledges receipt.
         payload: Option<Bytes>,
     },
     /// One of this member's queries has reached its timeout, and gets no more responses.
     QueryOver(QueryId),
-    /// A key operation has ended, because all members have responded or it has timed out.
+    /// A query that lists, installs, activates or removes gossip encryption keys has ended, because all members have responded or it has
+    /// timed out.
     Keys(QueryId, KeySummary),
     /// This member's leave is complete.
     Left,

@@ -13,7 +13,8 @@ use crate::{
     node::{Node, Versions},
 };
 
-/// Size of the fixed header, which holds the versions, port, and the lengths of address and name.
+/// The size of the fixed part at the start of a `SharedNode`'s bytes: the protocol versions, the port, and the lengths of the address and
+/// the name.
 const HEAD_BYTES: usize = 6 + 2 + 1 + 4;
 
 /// A [`Node`] in one allocation, which its clones share. A pool keeps its members in this form.

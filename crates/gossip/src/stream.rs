@@ -25,15 +25,15 @@ pub struct Assembler {
     stage: Stage,
 }
 
-/// The part of the message that is being received.
+/// The parser's position within a memberlist message that is arriving on a TCP stream.
 #[derive(Debug, Default)]
 enum Stage {
-    /// The type byte and, in an encrypted message, the length that follows it.
+    /// The parser waits for the message's first byte, which is its type. For an encrypted message it also waits for the length after it.
     #[default]
     Head,
     /// MessagePack values, the first of which begins at offset `from`.
     Values { kind: Kind, scanner: Scanner, from: usize, values: u64, header_read: bool, raw: u64 },
-    /// Opaque bytes, until the whole message has this length.
+    /// The rest of the message, such as a ciphertext, needs no parsing. The parser waits until the message has this many bytes in total.
     Raw(usize),
 }
 

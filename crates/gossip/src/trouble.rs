@@ -8,10 +8,11 @@ use std::{
 
 use crate::node::NAME_BYTES_MAX;
 
-/// The maximum number of distinct refusal records. A new record replaces the oldest.
+/// The maximum number of records of rejected gossip traffic, of which there is one for each sender and reason. A new record replaces the
+/// oldest.
 pub const TROUBLES_MAX: usize = 256;
 
-/// Time after which the record of a refusal is forgotten.
+/// A rejected gossip packet, stream or member is listed in diagnostics for this long after its last occurrence.
 pub(crate) const TROUBLE_TIME: Duration = Duration::from_secs(600);
 
 /// The maximum number of bytes of a peer's error text that are quoted in a refusal.
@@ -72,27 +73,27 @@ pub enum Refusal {
     /// Two members claim one name.
     #[error("claims the name {name}, which {known} has")]
     Name {
-        /// The name.
+        /// The member name that both claim.
         name: String,
         /// Address of the member that already has the name.
         known: String,
     },
 }
 
-/// A refusal, and how often it came.
+/// A record of gossip traffic that this member has rejected from one sender for one reason, with a count of the occurrences.
 #[derive(Clone, Debug)]
 pub struct Trouble {
     /// Source of the packets, or address of the member.
     pub from: IpAddr,
     /// Name of the member, if it is known.
     pub member: Option<Arc<str>>,
-    /// Reason.
+    /// Why the packet, stream or member was rejected.
     pub refusal: Refusal,
     /// Number of times that this refusal has occurred.
     pub count: u64,
-    /// Time at which this refusal last occurred.
+    /// When this sender was last rejected for this reason.
     pub last: Instant,
-    /// The value of `count` when this refusal was last reported for logging.
+    /// How many of the rejections have already been reported for logging, so that the next report counts only new ones.
     reported: u64,
 }
 

@@ -7,8 +7,10 @@ use std::{
 use crate::{FailedProbe, Member, Serf, Status, TcpProbe, Trouble};
 
 impl Serf {
-    /// Explains why a member is unhealthy, with one sentence for each failed probe or refusal. For this member's own
-    /// name, it lists the refused senders that are not members.
+    /// Explains why a gossip member is unhealthy, with a sentence for its last failed probe and for each reason why its traffic was
+    /// rejected, such as a wrong encryption key.
+    ///
+    /// For this member's own name, it lists the rejected senders that are not members.
     pub fn why(&self, name: &str, now: Instant) -> Vec<String> {
         let Some(member) = self.member(name) else { return Vec::new() };
         let is_own = self.is_own(name);
@@ -30,8 +32,10 @@ impl Serf {
     }
 }
 
-/// Returns whether a refusal concerns the member with this name and address. A refusal that has a member's name is
-/// matched by that name alone. Others are matched by IP address, except on loopback, which many members may share.
+/// Returns whether a record of rejected gossip traffic concerns the member with this name and address.
+///
+/// A record that has a member's name is matched by that name alone. Others are matched by IP address, except on loopback, which many
+/// members may share.
 fn is_about(trouble: &Trouble, name: &str, address: IpAddr) -> bool {
     match &trouble.member {
         Some(about) => **about == *name,

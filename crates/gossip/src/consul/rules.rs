@@ -11,7 +11,8 @@ pub const RECONNECT_TIMEOUT_TAG: &str = "rc_tm";
 /// First version of Consul that requires unique node ids.
 const UNIQUE_IDS: BuildVersion = BuildVersion(0, 8, 5);
 
-/// Rules of a datacenter's pool.
+/// Decides who may join a datacenter's LAN gossip pool. It rejects members of another datacenter, conflicting node IDs, and members that
+/// use Consul Enterprise features.
 #[derive(Clone, Debug)]
 pub struct LanRules {
     /// Datacenter.
@@ -73,7 +74,7 @@ fn community_edition(member: &Member) -> Result<(), String> {
     }
 }
 
-/// Rules of the pool between datacenters: servers only.
+/// Decides who may join the WAN gossip pool, which connects datacenters. It admits only Consul servers.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct WanRules;
 

@@ -12,8 +12,7 @@ pub(super) struct CachedServers {
 
 /// The methods that a proconsul server uses to read the server members and the metric samples of a gossip pool.
 pub trait PoolInternals {
-    /// Returns the members whose role is `consul`, sorted by name. Calls return the same allocation until a member of the pool may have
-    /// changed.
+    /// Returns the gossip members whose role is `consul`, sorted by name. The list is cached until any member may have changed.
     fn servers(&self) -> Arc<[Member]>;
 
     /// Takes the samples for histograms since the last call.
@@ -23,7 +22,7 @@ pub trait PoolInternals {
 impl PoolInternals for Pool {
     fn servers(&self) -> Arc<[Member]> {
         let shared = &self.0.shared;
-        // Read before the members, so that a change in between makes the next call read them again.
+        // Read the revision before the member list. If a member changes in between, the next call then sees the cache as stale.
         let revision = shared.serf.lock().members_revision();
         if let Some(cached) = shared.servers.lock().as_ref().filter(|cached| cached.revision == revision) {
             return Arc::clone(&cached.servers);

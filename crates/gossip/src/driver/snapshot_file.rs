@@ -32,7 +32,7 @@ struct Writer {
     unsaved: Mutex<Unsaved>,
 }
 
-/// Text that is not written yet. Compaction replaces it too, so it never outgrows the size limit of the file.
+/// The text that waits to be written to Serf's snapshot file. Compacting the file replaces this text too, which bounds its size.
 #[derive(Default)]
 struct Unsaved {
     text: Vec<u8>,
@@ -67,7 +67,7 @@ impl SnapshotFile {
         }
     }
 
-    /// Content of the file when it was opened.
+    /// Returns the state that was read from the snapshot file. It matches the file only until the first call of `follow`.
     pub(super) fn content(&self) -> &Snapshot {
         &self.content
     }
@@ -108,7 +108,7 @@ impl SnapshotFile {
         self.saver.save(move || writer.write().map(drop));
     }
 
-    /// Returns the compacted text if the file has become much longer than that text.
+    /// Returns a compacted version of Serf's snapshot file, with only the current state, if the file has grown much longer than that.
     fn shorter(&mut self, alive: impl FnOnce() -> BTreeMap<String, SocketAddr>) -> Option<String> {
         if self.bytes <= self.bytes_max {
             return None;
@@ -141,7 +141,8 @@ impl Writer {
         written
     }
 
-    /// Removes from `text` what it has appended, so that the next attempt completes a line that a full disk has cut off.
+    /// Appends `text` to the snapshot file, and removes the written bytes from `text`. If a full disk cuts a line off, the next attempt
+    /// therefore completes it.
     fn append(&self, text: &mut Vec<u8>) -> io::Result<File> {
         let mut file = OpenOptions::new().append(true).create(true).open(&self.path)?;
         while !text.is_empty() {

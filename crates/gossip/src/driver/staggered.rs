@@ -1,11 +1,12 @@
-//! Attempts that run in order, but overlap when one is slow, so that a silent address does not hold up the addresses after it.
+//! Runs connection attempts to several addresses in order, but starts the next one early when one is slow. An unresponsive address thus
+//! does not hold up the addresses after it.
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use tokio::time::sleep;
 
-/// Time after which the next attempt starts while earlier attempts continue. Together with the timeout of an attempt, this limits the
-/// attempts in flight.
+/// If a connection attempt has not finished after this time, the next address is tried in parallel. Together with the timeout of an
+/// attempt, this limits the attempts in flight.
 const NEXT_ATTEMPT_DELAY: Duration = Duration::from_millis(500);
 
 /// Returns the results in the order in which the attempts finish. A result for which `is_last` holds cancels the other attempts.

@@ -1,21 +1,21 @@
 //! An LZW encoder. A member of a large pool compresses the whole member list for each push/pull exchange, and this
 //! encoder needs about a third of the time of `weezl`'s.
 
-/// Code that empties the dictionary.
+/// The LZW code that tells the decompressor to reset its dictionary.
 const CLEAR: u32 = 256;
 /// The LZW code that marks the end of the compressed data.
 const END: u32 = 257;
 /// The code width in bits starts at `BITS_MIN`, and grows to `BITS_MAX` before the dictionary is cleared.
 const BITS_MIN: u32 = 9;
 const BITS_MAX: u32 = 12;
-/// The highest code, which is never assigned. When it is reached, the dictionary is cleared instead.
+/// The highest 12-bit LZW code. It is never assigned to a string: the encoder resets its dictionary when it gets there.
 const LAST: u32 = (1 << BITS_MAX) - 1;
 
-/// Slots of the dictionary, at least twice as many as it has entries.
+/// The size of the hash table that holds the LZW dictionary. It is at least twice the maximum number of entries.
 const SLOTS: usize = 1 << 13;
-/// An empty slot.
+/// Marks an unused slot in the hash table that holds the LZW dictionary.
 const EMPTY: u32 = u32::MAX;
-/// With up to this many entries, the dictionary is cleared slot by slot instead of being overwritten as a whole.
+/// If the LZW dictionary has at most this many entries, a reset clears only their slots instead of the whole hash table.
 const FEW: usize = 1 << 9;
 
 /// An LZW compressor that can be reused. Its dictionary is empty between two inputs.
@@ -23,7 +23,7 @@ pub(super) struct Encoder {
     /// A hash table with open addressing. The upper bits of a slot hold its key, which is the code of a prefix and the
     /// next byte. The lower bits hold the code of that longer string.
     slots: Box<[u32; SLOTS]>,
-    /// Slots that are not empty.
+    /// The indexes of the occupied hash table slots, so that a small dictionary can be cleared quickly.
     used: Vec<u16>,
 }
 
@@ -49,7 +49,8 @@ impl CodeWriter {
         }
     }
 
-    /// Counts a new entry. Returns its code, or `None` if the dictionary is full and begins anew.
+    /// Assigns the next LZW code to a new dictionary entry, and widens the codes if necessary. If the codes are used up, it writes `CLEAR`
+    /// and returns `None`, and the caller must reset the dictionary.
     fn add(&mut self) -> Option<u32> {
         self.highest += 1;
         if self.highest == 1 << self.bits {

@@ -44,7 +44,7 @@ impl<D: Delegate> Memberlist<D> {
         self.open_to(to, name, state, now + self.config.stream_timeout, StreamPurpose::Join(to))
     }
 
-    /// Returns whether a stream joins a pool.
+    /// Returns true if this outbound TCP stream was opened to join another member's gossip pool.
     pub(crate) fn is_join(&self, id: StreamId) -> bool {
         matches!(self.streams.get(&id), Some(StreamPurpose::Join(_)))
     }

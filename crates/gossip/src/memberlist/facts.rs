@@ -16,7 +16,8 @@ impl<D: Delegate> Memberlist<D> {
         self.nodes().map(|(node, state)| (Arc::new(node.into()), state))
     }
 
-    /// Members with their states, this one included, in their compact form and without copying.
+    /// Returns all members with their states, including this one. Unlike [`members`](Self::members), it borrows the stored records instead
+    /// of copying them.
     pub fn nodes(&self) -> impl Iterator<Item = (&SharedNode, State)> {
         self.table.iter().map(|member| (&member.node, member.state))
     }

@@ -112,7 +112,8 @@ impl<D: Delegate> Memberlist<D> {
             }
             Some(member) => {
                 let updated = member.node.meta() != node.meta();
-                // Keep the stored record if it is equal, because Serf shares its allocation.
+                // Keep the stored record if it is equal. Serf's member list points to the same allocation, so replacing it would double the
+                // memory.
                 if member.node != node {
                     member.node = node.clone();
                 }

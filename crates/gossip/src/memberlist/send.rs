@@ -58,7 +58,7 @@ impl<D: Delegate> Memberlist<D> {
         self.send_as(to, name.map(Into::into), None, message);
     }
 
-    /// Sends a message of the delegate to an address, without gossip.
+    /// Sends an application-level message, such as the response to a Serf query, in one packet without any piggybacked gossip.
     pub fn send_user(&mut self, to: SocketAddr, name: Option<Arc<str>>, message: &[u8]) {
         let mut framed = Vec::with_capacity(message.len() + 1);
         framed.push(Kind::User as u8);
@@ -95,7 +95,8 @@ impl<D: Delegate> Memberlist<D> {
         self.packet_room().saturating_sub(DELEGATE_ENTRY_BYTES)
     }
 
-    /// Takes messages to gossip: first those about members, then the delegate's.
+    /// Takes queued gossip messages of at most `room` bytes in total: first memberlist's alive, suspect and dead messages, then the
+    /// messages of the layer above, such as Serf's events.
     fn take_broadcasts(&mut self, room: usize) -> Vec<Bytes> {
         let limit = retransmit_limit(self.config.retransmit_mult, self.table.len());
         let mut messages = Vec::new();

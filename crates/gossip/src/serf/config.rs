@@ -4,7 +4,7 @@ use std::{fmt, sync::Arc, time::Duration};
 use super::members::{Member, Tags};
 use crate::{config::Config, keyring::Keyring};
 
-/// Rules for who may be in a pool.
+/// An admission policy, which decides which agents may join a gossip pool, and how long failed ones are remembered.
 pub trait Rules: Send + Sync + 'static {
     /// Decides whether these members may be in the pool. It is called with all members of the other pool during a join,
     /// and with a single member when one announces itself.
@@ -70,7 +70,7 @@ pub struct SerfConfig {
     pub reap_interval: Duration,
     /// Interval at which a failed member is tried again.
     pub reconnect_interval: Duration,
-    /// Longest time that a leave waits for its gossip.
+    /// The longest time for which a graceful leave waits for each of its two messages to be gossiped.
     pub broadcast_timeout: Duration,
     /// Time for which a leaving member still responds to probes, so that nobody suspects it before the leave has
     /// spread.

@@ -99,7 +99,7 @@ pub enum Measurement {
     Gossip,
     /// The time from the start of a probe to its ack or its failure.
     Probe,
-    /// The distance by which a probe has moved this member's coordinate.
+    /// How far one probe has changed this member's Vivaldi network coordinate, measured as a round-trip time.
     Adjustment,
 }
 

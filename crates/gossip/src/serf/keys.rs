@@ -107,7 +107,7 @@ impl KeyChanges {
     }
 }
 
-/// Collects the answers to an operation on keys.
+/// Tallies the members' responses to a query that lists or changes the gossip encryption keys.
 #[derive(Debug, Default)]
 pub(super) struct KeyAnswers(KeySummary);
 

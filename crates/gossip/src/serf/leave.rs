@@ -19,7 +19,7 @@ pub(super) enum Leaving {
     Announced(TimerId),
     /// Memberlist's dead message is being gossiped.
     Dead(TimerId),
-    /// The member waits while the others spread the messages.
+    /// The member keeps responding to probes for a while, so that the others can gossip the news of its leave.
     Propagates,
     Done,
 }

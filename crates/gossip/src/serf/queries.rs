@@ -44,7 +44,7 @@ pub struct QueryId {
 /// A query of another member, or of this one.
 #[derive(Clone, Debug)]
 pub struct Query {
-    /// Identity.
+    /// The query's ID, which its responses repeat.
     pub id: QueryId,
     /// Name.
     pub name: String,
@@ -79,7 +79,7 @@ pub(super) struct OpenQuery {
     answers: HashSet<String>,
     /// The maximum number of responses that are accepted: the number of live members when the query was sent.
     answers_max: usize,
-    /// Collects the answers of a key operation.
+    /// Tallies the responses if this query lists or changes the gossip encryption keys. It is `None` for any other query.
     pub(super) keys: Option<KeyAnswers>,
 }
 
@@ -323,7 +323,8 @@ fn filters(options: &QueryOptions) -> Vec<Bytes> {
     filters
 }
 
-/// Compiles a filter's regular expression and takes its size from `room`; `None` if it is malformed or does not fit.
+/// Compiles the regular expression with which a Serf query selects members by tag, and subtracts its compiled size from the byte budget
+/// `room`. Returns `None` if it is malformed or exceeds the budget.
 fn compile_within(pattern: &str, room: &mut usize) -> Option<GoRegex> {
     let expression = GoRegex::new(pattern.as_bytes()).ok()?;
     *room = room.checked_sub(expression.compiled_bytes())?;

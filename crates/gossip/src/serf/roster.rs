@@ -60,7 +60,7 @@ pub(super) struct Roster {
     pub(super) revision: u64,
 }
 
-/// A member in the roster.
+/// A borrowed entry of Serf's member list: the member's name, address and tags, with Serf's state for it.
 #[derive(Clone, Copy)]
 pub(super) struct Row<'a> {
     pub(super) node: &'a SharedNode,
@@ -128,8 +128,10 @@ impl Roster {
         self.members.get_mut(name.as_bytes())
     }
 
-    /// Returns a member's coordinate and round-trip times. They change with every probe and are not part of a
-    /// [`Member`], so this does not raise the revision.
+    /// Returns a member's network coordinate and round-trip times.
+    ///
+    /// They change with every probe and are not part of a [`Member`], so this does not increment `revision`, which would invalidate cached
+    /// member lists.
     pub(super) fn measured_mut(&mut self, name: &str) -> Option<&mut Option<Box<Measured>>> {
         self.members.get_mut(name.as_bytes()).map(|known| &mut known.measured)
     }

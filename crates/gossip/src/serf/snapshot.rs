@@ -6,13 +6,13 @@ use std::{collections::BTreeMap, fmt::Write, net::SocketAddr};
 
 use super::{Event, MemberChange, Serf, members::Status, roster::Row};
 
-/// File size in bytes below which the file is never compacted.
+/// Serf's append-only snapshot file is not compacted while it has at most this many bytes.
 pub(crate) const SNAPSHOT_BYTES_MIN: usize = 128 * 1024;
 
-/// Estimated bytes for each member in a compacted file.
+/// The estimated size of one member's line in Serf's snapshot file, in bytes. It is used to decide when to compact the file.
 const MEMBER_BYTES: usize = 128;
 
-/// Content of a snapshot file.
+/// What a gossip member saves on disk in order to rejoin its pool after a restart: the live members, and Serf's Lamport times.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Snapshot {
     /// Addresses of the live members, by name.
@@ -49,7 +49,7 @@ impl Snapshot {
         snapshot
     }
 
-    /// Returns the text of a compacted file.
+    /// Returns the full text of a Serf snapshot file for this state: one line for each live member and for each Lamport time.
     pub fn write(&self) -> String {
         let mut text = String::new();
         for (name, address) in &self.alive {
@@ -97,12 +97,12 @@ impl Snapshot {
     }
 }
 
-/// Returns true if a member with this name can be recorded. A name with a line feed would inject lines into the file.
+/// Returns true if this member name is safe to write to Serf's line-based snapshot file. A name with a line feed would inject lines.
 fn has_line(name: &str) -> bool {
     !name.contains('\n')
 }
 
-/// The line that records this member's leave.
+/// The line in Serf's snapshot file which records that this member has left the pool gracefully.
 pub const LEAVE_LINE: &str = "leave\n";
 
 const TIME_KEYS: [&str; 3] = ["clock", "event-clock", "query-clock"];
