@@ -1,4 +1,4 @@
-//! The results that the layers see for a call: a successful response, or a refusal with an error status.
+//! Defines the result types that the server's tower middleware sees for a gRPC call: a successful response, or an error status.
 use std::{pin::Pin, task::Context, time::Instant};
 
 use http::{HeaderMap, Response};
@@ -57,8 +57,8 @@ impl Outcome for Answer {
     }
 }
 
-/// What the connection needs to end a streaming response: its deadline, and the callback that reports the result to the
-/// layers.
+/// What the connection needs to end a streaming response: its deadline, and the callback that tells the tower middleware (such as metrics)
+/// whether the call succeeded.
 pub(crate) struct StreamEnd {
     finish: Option<Finish>,
     deadline: Option<Instant>,
@@ -87,8 +87,10 @@ impl StreamEnd {
         is_stopping.then(|| Status::unavailable("the server stops"))
     }
 
-    /// Truncates an overlong status message in the trailers, and tells the layers' callbacks whether the call
-    /// succeeded. A response without trailers, as in gRPC-Web and plain HTTP, counts as a success.
+    /// Ends a streaming response: truncates an overlong status message in the trailers, and tells the tower middleware whether the call
+    /// succeeded.
+    ///
+    /// A response without trailers, as in gRPC-Web and plain HTTP, counts as a success.
     pub(crate) fn finish(self, trailers: Option<&mut HeaderMap>) {
         let ok = trailers.is_none_or(|trailers| {
             crate::long_status::shorten(trailers);

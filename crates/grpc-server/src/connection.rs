@@ -37,7 +37,8 @@ pub struct Connection {
     /// The requested [`Stop`], as its discriminant. Relaxed ordering suffices: the writer locks the task's [`Wakeups`]
     /// after the store, and the task takes the same lock before it goes to sleep.
     stop: AtomicU8,
-    /// Set by [`ConnectionExt::close_if_unused`]. Relaxed ordering suffices for the same reason as for `stop`.
+    /// Set by [`ConnectionExt::close_if_unused`]. Relaxed ordering suffices, because the writer then takes the lock of the connection
+    /// task's [`Wakeups`], which that task also takes before it sleeps.
     closes_if_unused: AtomicBool,
     is_used: AtomicBool,
     /// Tasks that serve the connection; normally one.
@@ -131,7 +132,7 @@ impl Connection {
         poll_fn(move |cx| driver.poll(&mut io, &begun, cx))
     }
 
-    /// Registers a task that [`stop`](Self::stop) has to wake.
+    /// Registers the task that serves this connection, so that it is woken when the connection is asked to close.
     pub(crate) fn notify_of_stops(&self, task: &Arc<Wakeups>) {
         let mut tasks = self.tasks.lock();
         tasks.retain(|task| task.strong_count() > 0);
@@ -166,7 +167,7 @@ impl Connection {
         self.calls.lock().insert(CallRecord { row, begun, streams })
     }
 
-    /// Records that the streaming response of a listed call has begun.
+    /// Records that a call in progress has begun its streaming response. `key` is the result of `list_call`.
     pub(crate) fn mark_streaming(&self, key: usize) {
         if let Some(record) = self.calls.lock().get_mut(key) {
             record.streams = true;
@@ -183,7 +184,8 @@ pub trait ConnectionExt {
     /// Returns true once the client has opened a stream.
     fn is_used(&self) -> bool;
 
-    /// Asks the connection to send a final `GOAWAY` and to close, unless it [is used](Self::is_used) by then.
+    /// Asks the connection's task to send a final `GOAWAY` and to close. The task ignores this if the client has ever opened a stream by
+    /// the time that it checks.
     fn close_if_unused(&self);
 }
 

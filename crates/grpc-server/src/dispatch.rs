@@ -53,9 +53,9 @@ impl Service<GrpcCall> for Dispatch {
         let GrpcCall { info, row, request, handler, rules, own_task, .. } = call;
         let handling = match own_task {
             Some(ticket) => Handling::InTask(in_own_task(handler, request, ticket)),
-            // The scheduler is told that every gRPC call is a write. It may cancel and restart a read, which is
-            // impossible here because the handler consumes the request. The handler starts on this thread, and moves to
-            // the thread pool for costly calls when it asks to: before it decodes a large message, or before a scan.
+            // `Work` moves CPU-heavy calls to a thread pool. It may abort and restart a `Work::read`, which is impossible here because the
+            // handler consumes the request, so every gRPC call is a `Work::write`. The handler starts on this thread, and can ask to move
+            // to the pool, for example before it decodes a large message or iterates over many rows.
             None if rules.uses_pool => {
                 let handling = Span::current().instrument(handler.call_when_ready(*request));
                 Handling::Inline(Box::pin(async move { Work::write(info.method_index, 0).complete(handling).await }))

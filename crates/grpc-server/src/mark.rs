@@ -1,8 +1,8 @@
-//! Metadata that tells a client that the server itself, and not a handler, has produced a status.
+//! Adds gRPC metadata (a *mark*) that tells a client that the server itself, and not a handler, has produced an error status.
 //!
-//! A handler may call another server and return that call's status together with its metadata. Such a relayed mark
-//! would be wrong for the outer call. So within the server, a mark is an extension of the response, which a `Status`
-//! cannot carry. Only when the response is sent are any relayed marks removed and the real one written as metadata.
+//! A handler may call another server and return that call's status together with its metadata. A mark in that metadata would be wrong for
+//! the outer call. So within the server, a mark is stored in the `http::Extensions` of the response, which a `Status` cannot carry. When
+//! the response is sent, any marks in its metadata are removed, and the one from the extensions is written.
 use http::{HeaderMap, HeaderName, HeaderValue, Response, header::USER_AGENT};
 
 const NOT_RUN: HeaderName = HeaderName::from_static("proconsul-not-run");
@@ -18,7 +18,7 @@ pub enum Mark {
 }
 
 impl Mark {
-    /// Returns `response` with this mark.
+    /// Stores this value in the extensions of `response`, to record that the server itself, and not a handler, has produced its status.
     pub fn on<B>(self, mut response: Response<B>) -> Response<B> {
         response.extensions_mut().insert(self);
         response
@@ -26,8 +26,8 @@ impl Mark {
 
     /// Returns true if the request's `user-agent` is a proconsul client.
     ///
-    /// Only such a client gets the mark [`NotRun`](Self::NotRun). Any other client may be a server that relays the
-    /// metadata to its own caller, who would wrongly conclude that no handler has run.
+    /// Only such a client is sent `proconsul-not-run`, the metadata which says that a call never reached its handler. Any other client may
+    /// be a server that forwards this metadata to its own caller, who would wrongly conclude that no handler has run.
     pub(crate) fn is_understood(request: &HeaderMap) -> bool {
         // Only the last product in `user-agent` counts, because a proxy that relays metadata keeps its caller's
         // products and appends its own.
@@ -38,7 +38,7 @@ impl Mark {
     /// Removes the `proconsul-not-run` and `proconsul-aborted` metadata, which a handler may have relayed, from headers
     /// or trailers. Then adds the metadata for `mark`, if there is one.
     pub(crate) fn write(mark: Option<Self>, metadata: &mut HeaderMap) {
-        // Scan the few keys of the map first, which costs less than hashing the two names in order to remove them.
+        // Most responses have no `proconsul-` metadata. Scanning the map's few keys is cheaper than the two hash lookups of `remove`.
         if metadata.keys().any(|key| key.as_str().starts_with("proconsul-")) {
             metadata.remove(NOT_RUN);
             metadata.remove(ABORTED);

@@ -28,9 +28,9 @@ use tonic::{Code, Status, body::Body};
 
 use crate::{call::GrpcCall, mark::Mark};
 
-/// The measurement of one call. Dropping it records the call as `CANCELLED`, unless it has a status.
+/// Records the metrics and the tracing span of one gRPC call. Dropping it records the call as `CANCELLED`, unless it has a status.
 ///
-/// The default value measures nothing. It is used on Consul's ports, and for requests that are not gRPC calls.
+/// Calls on Consul's own ports, and requests that are not gRPC calls, get the default value, which records nothing.
 #[derive(Default)]
 pub(crate) struct Measured {
     stage: LabelStage,

@@ -106,8 +106,8 @@ impl MessageBuffer {
         if count == 0 {
             return None;
         }
-        // Pass the prefix of a large first message alone. The decoder grows its buffer when it sees the prefix, and
-        // would have to copy any bytes that came with the prefix a second time.
+        // If the request starts with a large message, give tonic's decoder its 5-byte length prefix alone. The decoder grows its buffer
+        // when it sees that length, and would have to copy any bytes that came with the prefix a second time.
         if !std::mem::replace(&mut self.has_begun, true) && self.released > PASSED_ON_BYTES_MAX {
             count = count.min(GRPC_PREFIX_BYTES);
         }
@@ -144,7 +144,8 @@ impl MessageBuffer {
         }
     }
 
-    /// Rejects the next message if it exceeds a limit that is enforced here.
+    /// Fails with `RESOURCE_EXHAUSTED` if the next request message exceeds the server's `max_request_message_size`. Without that setting,
+    /// the size check is left to tonic's decoder.
     fn check_size(&self) -> Result<(), Status> {
         if self.is_text && self.buffered() > 0 {
             let text = format!("the request exceeds the server's `max_request_message_size` of {} bytes", self.max);

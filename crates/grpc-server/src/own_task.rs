@@ -45,8 +45,9 @@ const OUTBOX_BYTES: usize = 64 * 1024;
 /// without limit.
 const FRAME_BYTES_MIN: usize = 64;
 
-/// The server's handles that a call's task needs: one delays a graceful shutdown, and the other keeps connections
-/// running if the handler blocks its thread.
+/// What the task that runs a handler needs from the server. `running` makes a graceful shutdown wait for the task.
+///
+/// `standby` alerts a watchdog thread, which wakes another tokio worker to serve the sockets if the handler blocks.
 pub(crate) struct TaskTicket {
     /// A graceful shutdown waits until this receiver is dropped, which happens after the handler and the body are
     /// dropped.
@@ -68,7 +69,7 @@ struct Outbox {
     last: Option<Result<Frame<Bytes>, Status>>,
     /// The size of the queued frames, plus the size of the frame that the connection is currently sending.
     bytes: usize,
-    /// Set when the task has ended.
+    /// Set when the task that runs the handler has ended. It holds the panic, if there was one.
     end: Option<Result<(), Panic>>,
     connection: Option<Waker>,
     task: Option<Waker>,
@@ -104,8 +105,9 @@ pub(crate) fn in_own_task(
     TaskResponse(Some(Receiver { outbox, task: tokio::spawn(standby.around(task)).abort_handle(), sending_bytes: 0 }))
 }
 
-/// The stand-in for a handler's future. If the task panics, this future or its body resumes the panic, so that it is
-/// handled as if the handler had run in the connection's task.
+/// The future through which a connection awaits the response of a handler that runs in a separate task.
+///
+/// If that task panics, this future or the response's body resumes the panic, as if the handler had run in the connection's task.
 pub(crate) struct TaskResponse(Option<Receiver>);
 
 impl Future for TaskResponse {
@@ -154,8 +156,10 @@ impl Future for CallTask {
 }
 
 impl TaskStage {
-    /// Drives the handler and then its body, and returns `Ready` at the end of the response. Each part is published to
-    /// the connection before the user's code is polled again, because that code may block.
+    /// Drives the handler and then its response body, and returns `Ready` at the end of the response.
+    ///
+    /// The headers and each body frame are handed to the connection's task before the user's code is polled again, because that code may
+    /// block.
     fn advance(&mut self, sender: &Sender, turn: &mut HeldTurn, cx: &mut Context<'_>) -> Poll<()> {
         if matches!(self, Self::New(..))
             && let Self::New(handler, request) = replace(self, Self::Done)

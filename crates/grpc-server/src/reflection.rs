@@ -24,8 +24,9 @@ use crate::Handler;
 /// services.
 const OWN_NAMES: [&str; 2] = ["grpc.reflection.v1.ServerReflection", "grpc.reflection.v1alpha.ServerReflection"];
 
-/// Returns both versions of the reflection service with their names, for [`Surface::with_named`](crate::Surface::with_named). Their rows are
-/// in [`BUILTIN_METHODS`](crate::BUILTIN_METHODS).
+/// Returns both versions of the gRPC reflection service with their names, for [`Surface::with_named`](crate::Surface::with_named).
+///
+/// The server's method table must include [`BUILTIN_METHODS`](crate::BUILTIN_METHODS), which describes their methods.
 ///
 /// Both versions list `services`. They serve the descriptors in `descriptors`, which are encoded `FileDescriptorSet`s,
 /// and the descriptors of the health and reflection services.

@@ -5,8 +5,8 @@
 /// setting changes them.
 #[derive(Debug)]
 pub(crate) struct Rules {
-    /// A status that the server itself has produced carries a [`Mark`](crate::mark::Mark), and the server announces
-    /// this in its `SETTINGS` frame.
+    /// If true, an error status that the server itself produces, and not a handler, gets metadata that says so (see
+    /// [`Mark`](crate::mark::Mark)). The server announces this feature in its `SETTINGS` frame.
     pub(crate) marks_statuses: bool,
     /// The messages of tonic's own error statuses are replaced with grpc-go's.
     pub(crate) has_go_texts: bool,
@@ -22,13 +22,14 @@ pub(crate) struct Rules {
     pub(crate) traces_streams: bool,
     /// A request can still be read after its response has ended.
     pub(crate) reads_after_response: bool,
-    /// Too many unread request bytes close the connection's window. Otherwise they narrow the windows of the streams.
+    /// Selects the backpressure when handlers leave too many request bytes unread. If true, the connection's flow-control window is not
+    /// replenished. If false, the windows of the streams are reduced instead.
     pub(crate) unread_closes_connection_window: bool,
     /// A connection that exceeds [`PENDING_RESETS_MAX`](crate::PENDING_RESETS_MAX) is closed. This is off for
     /// applications: their clients may cancel any number of calls at once, and a call that never starts costs less than
     /// one that runs.
     pub(crate) limits_pending_resets: bool,
-    /// A client that reads from a full socket counts as alive for the keepalive, even if it sends nothing.
+    /// If true, a client counts as alive for the keepalive when a blocked write to it makes progress, even if it sends nothing.
     pub(crate) reading_shows_liveness: bool,
 }
 

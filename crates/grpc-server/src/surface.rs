@@ -51,7 +51,8 @@ pub struct Surface {
     listener: GrpcListener,
     /// The method table. The layers identify a method by the index of its row here.
     rows: Vec<&'static GrpcRow>,
-    /// The methods by their paths. A [`whole_service`](crate::whole_service) is stored under its service name.
+    /// The registered methods by their paths. An entry that stands for all methods of a service (see
+    /// [`whole_service`](crate::whole_service)) is stored under the service's name.
     methods: HashMap<&'static str, Method>,
     services: HashSet<&'static str>,
     /// Serves the requests that are not gRPC.
@@ -65,7 +66,7 @@ pub struct Surface {
     pub(crate) counts: Counts,
 }
 
-/// The memory limit, task tracking and metrics of a server other than Consul's. See [`Application`].
+/// The memory limit, task tracking and metrics of a general-purpose gRPC server, which Consul's own ports lack. See [`Application`].
 struct ApplicationServer {
     memory: Arc<RequestMemory>,
     is_inline: Option<IsInline>,
@@ -107,7 +108,7 @@ impl Counts {
 }
 
 impl Surface {
-    /// Creates a surface without services, whose method table has Consul's methods, health and reflection.
+    /// Creates an empty set of gRPC services for `listener`. Consul's services, health and reflection can then be registered in it.
     ///
     /// The slowest calls are recorded in `slow`, and calls count against the rate limits in `limits`.
     #[cfg(feature = "consul-methods")]
@@ -115,7 +116,7 @@ impl Surface {
         Self::with_methods(proconsul_proto::methods::all().chain(&BUILTIN_METHODS), listener, slow, limits)
     }
 
-    /// Creates a surface without services, whose method table is `rows`.
+    /// Creates an empty set of gRPC services for `listener`. `rows` describes the methods that can then be registered in it.
     ///
     /// The slowest calls are recorded in `slow`, and calls count against the rate limits in `limits`. For Consul's own
     /// table, the feature `consul-methods` adds `Surface::new`.
@@ -149,7 +150,7 @@ impl Surface {
         }
     }
 
-    /// Creates a surface without services, whose method table is `rows`.
+    /// Creates an empty set of gRPC services for `listener`. `rows` describes the methods that can then be registered in it.
     ///
     /// It has no rate limits, and keeps its list of slow calls to itself. Use [`with_methods`](Self::with_methods) to
     /// supply either.
@@ -157,7 +158,7 @@ impl Surface {
         Self::with_methods(rows, listener, Arc::default(), no_rate_limits())
     }
 
-    /// Returns the limit on request memory, which only an application's server has.
+    /// Returns the server-wide limit on the memory of buffered requests, or `None` on Consul's own ports, which have no such limit.
     pub(crate) fn memory(&self) -> Option<&Arc<RequestMemory>> {
         self.server.as_ref().map(|server| &server.memory)
     }
@@ -185,16 +186,16 @@ impl Surface {
         self.settings.keepalive_timeout
     }
 
-    /// Registers a service for all of its methods that have a row in the method table.
+    /// Registers a gRPC service. Only those of its methods are served that are in the table of methods with which `self` was created.
     ///
     /// # Panics
-    /// The table has no row for the service, or one of the service's rows does not list this surface's listener.
+    /// That table has no method of the service, or one of the service's methods is not allowed on this kind of listener.
     #[must_use]
     pub fn with<S: Handler + NamedService + 'static>(self, service: S) -> Self {
         self.with_named(S::NAME, Arc::new(service))
     }
 
-    /// As [`with`](Self::with), for a service whose name is known only at run time.
+    /// Registers a gRPC service under `name`. Use it instead of [`with`](Self::with) if the name is known only at run time.
     ///
     /// # Panics
     /// As [`with`](Self::with).
@@ -342,7 +343,8 @@ impl Surface {
 
 /// The methods of a [`Surface`] for proconsul's own servers.
 pub trait SurfaceExt {
-    /// Creates a surface with the services of a program other than Consul. `rules.rs` lists how it differs from Consul's.
+    /// Creates the set of gRPC services of a general-purpose server from `application`. `rules.rs` lists how such a server differs from
+    /// Consul's own ports.
     fn for_application(listener: GrpcListener, application: Application) -> Self;
 
     /// Returns true for a request that belongs to the gRPC services, and not to plain HTTP.
@@ -385,8 +387,8 @@ impl SurfaceExt for Surface {
                 standby: Standby::default(),
                 metrics: Arc::new(MetricsByMethod::of_server()),
             }),
-            // The trace layer creates no spans on this server. `Measured` creates them, because it sees the call's
-            // final status.
+            // Turn off the spans of the tracing middleware. The connection creates each call's span instead (in `Measured`), because it
+            // sees the call's final status.
             ..Self::traced_by(TraceLayer::without_spans(), rows, listener, Arc::default(), no_rate_limits())
         };
         services.into_iter().fold(surface, |surface, (name, handler)| surface.with_named(name, handler))

@@ -1,4 +1,4 @@
-//! Creates a single method-table entry that stands for all methods of a service whose methods are not known in advance.
+//! Describes a gRPC service with one wildcard method, `package.Service.*`, so that it can be served without a list of its methods.
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
@@ -7,10 +7,10 @@ use proconsul_types::{
     GrpcRow,
 };
 
-/// Returns a single row that stands for all methods of the service `package.Service`.
+/// Returns a wildcard method description that stands for all methods of the gRPC service `name`, such as `package.Service`.
 ///
-/// With this row, a service that tonic has generated needs no method table. It may be registered on the internal and
-/// the external surface.
+/// With it, a service that tonic has generated can be served without listing its methods, both on Consul's server RPC port and on the
+/// external gRPC ports.
 ///
 /// The metric `rpc.server.call` counts all of its calls as `package.Service.*`, so that a caller cannot create new
 /// labels. Any of its methods may stream, so every call is treated as a stream. The row is allocated once for each

@@ -32,7 +32,8 @@ impl AgeLimit {
         }))
     }
 
-    /// Returns the kind of stop that the connection's age requires now, and arranges a wake-up for the next deadline.
+    /// Returns whether the connection's age lets it continue, or requires a graceful shutdown or an immediate close. It arranges a wake-up
+    /// for the next of these deadlines.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Stop {
         if !self.is_old {
             if self.timer.as_mut().poll(cx).is_pending() {

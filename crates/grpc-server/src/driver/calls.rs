@@ -81,11 +81,10 @@ struct ActiveCall {
     stage: CallStage,
     /// The writing end of the request's body. It is `Some` while the client may send more of the request.
     request: Option<BodyWriter>,
-    /// True if the handler is waiting for a large message that was still incomplete when `pace_messages` last looked at
-    /// it.
+    /// True if the handler was waiting for the rest of a large request message when this stream's flow-control window was last updated.
     has_partial_message: bool,
     wake: Arc<CallWaker>,
-    /// `wake` as a waker.
+    /// The `Waker` with which this call is polled. It is made from `wake` once, and not for each poll.
     waker: Waker,
     /// The call's key in the connection's list of calls in progress. A call that finishes in its first poll is never
     /// listed.
@@ -169,7 +168,7 @@ impl Calls {
         }
     }
 
-    /// Queues the calls that were woken, and reopens the windows of requests that were read.
+    /// Queues the calls that were woken for polling, and returns the request bytes that handlers have read to HTTP/2 flow control.
     pub(super) fn take_wakeups(&mut self, session: &mut Session) {
         self.shared.wakeups.take(&mut self.runnable, &mut self.unpaced, |stream, bytes| session.release(stream, bytes));
     }
@@ -210,7 +209,7 @@ impl Calls {
         self.started_tasks.take().is_some_and(|(count, last)| count > 1 && is_recent(last))
     }
 
-    /// Returns true if [`step`](Self::step) may have something to do.
+    /// Returns true if a call may be ready to run: one was woken, a new request can start, or a blocked response can send again.
     pub(super) fn has_work(&self, session: &Session) -> bool {
         !self.runnable.is_empty() || session.has_work()
     }
@@ -218,8 +217,8 @@ impl Calls {
     /// Polls at most one call of each kind: a response that waited for room to send, a call that was woken, and a new
     /// call. Taking one of each prevents any kind from starving the others.
     pub(super) fn step(&mut self, session: &mut Session) {
-        // Check for room before anything is sent. A large response may fill the output again in every step, and new
-        // calls would then never start.
+        // Check whether the output buffer has room for a new call before any response writes to it. Otherwise a large response could refill
+        // the buffer each time that this function runs, and new calls would never start.
         let has_room = session.takes_requests();
         if let Some(stream) = session.next_sender() {
             self.resume(stream, false, session);

@@ -1,8 +1,7 @@
 //! Applies the server's memory limit to the body of a call that arrives over HTTP/1.
 //!
-//! HTTP/1 has no flow control, and its body is read only while somebody polls it. So a separate task emulates the flow
-//! control of an HTTP/2 stream. It reads at most one narrow window ahead of the handler, and reads a large message only
-//! as fast as the server's memory allows.
+//! HTTP/1 has no flow control, and its body is read only while somebody polls it. So a separate task emulates the flow control of an HTTP/2
+//! stream. It stops reading once it is 65 KiB ahead of the handler, and reads a large message only as fast as the server's memory allows.
 use std::{
     collections::VecDeque,
     future::poll_fn,
@@ -42,8 +41,8 @@ struct Pump {
     writer: BodyWriter,
     wakeups: Arc<Wakeups>,
     messages: PartialMessages<u32>,
-    /// The memory charge for the bytes that were read from the client and count against the flow-control window that is
-    /// emulated for HTTP/1.
+    /// Counts towards the server's memory limit the body bytes that were read ahead of the handler. Reading from the HTTP/1 client pauses
+    /// while they reach `NARROW_WINDOW_BYTES`.
     unread: MemoryCharge,
 }
 

@@ -1,9 +1,9 @@
 //! Bodies of requests, which handlers may read on any thread.
 //!
-//! A body is a pipe from the connection's task to the handler. On an application's server, the handler's end
-//! [asks](BodyReader::poll_whole) for the rest of a large message, and is woken when all of it has arrived. Meanwhile
-//! the connection's task [grants window](BodyWriter::pace) for the message as the server's memory allows, whether or
-//! not the handler is being polled. This is called pacing the message.
+//! A body is a pipe from the connection's task to the handler. On a server with a memory limit (any but Consul's own ports), the handler
+//! [waits](BodyReader::poll_whole) for a large message as a whole, and is woken only when all of it has arrived. Meanwhile the connection's
+//! task [grants flow-control window](BodyWriter::pace) for the message as memory allows, whether or not the handler is being polled. This
+//! is called pacing the message.
 use std::{
     mem::{replace, take},
     pin::Pin,
@@ -59,14 +59,15 @@ struct Pipe {
     writer: Option<Waker>,
 }
 
-/// An incomplete message that the reader is waiting for. Once the message is complete, it belongs to the handler and is
-/// no longer charged to the server's memory.
+/// A large gRPC request message that has partly arrived, and that a handler is waiting for. It counts towards the server's memory limit
+/// until it is complete.
 struct AskedMessage {
     /// The bytes of the message that the reader has already taken.
     taken: usize,
-    /// The message is complete when the pipe holds this many bytes.
+    /// The message is complete when the request body's buffer holds this many unread bytes.
     rest: usize,
-    /// The memory charge for the message's bytes that were returned to the window, which the session no longer counts.
+    /// Counts towards the server's memory limit the message's bytes that HTTP/2 flow control has already released. The connection no longer
+    /// counts those as unread, although they are still in memory.
     charge: Option<MemoryCharge>,
 }
 
@@ -80,7 +81,8 @@ enum State {
     Stalled,
 }
 
-/// Makes the two ends of a body that begins with `bytes`.
+/// Creates the channel for a request's body: the connection writes to one end, and the handler reads the other. `bytes` is the part of the
+/// body that has already arrived.
 pub(super) fn pipe(stream: u32, bytes: Chunks, is_complete: bool, wakeups: &Arc<Wakeups>) -> (BodyWriter, BodyReader) {
     let state = if is_complete { State::Complete } else { State::Open };
     let pipe =
@@ -130,8 +132,8 @@ impl BodyWriter {
         let Pipe { bytes, credited, asked, asked_count, .. } = &mut *guard;
         let message = asked.as_mut()?;
         let missing = message.rest - bytes.len();
-        // A client may wait until it can fill a frame, so a smaller window does not count: the client is not blamed for
-        // stalling on it.
+        // A client may wait until its flow-control window is large enough for a full frame. So a smaller window is treated as closed, and a
+        // client that sends nothing into it is not considered stalled.
         let has_window = window >= missing.min(RequestMemory::PROGRESS_BYTES);
         let arrived = message.taken + bytes.len();
         let pace =

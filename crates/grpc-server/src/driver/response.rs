@@ -22,10 +22,10 @@ const STEP_BYTES: usize = 16 * 1024;
 /// Each chunk of a body counts as at least this many bytes, so that an endless body of empty chunks yields too.
 const PIECE_BYTES_MIN: usize = 64;
 
-/// State of a call after a step.
+/// The result of polling a call once, which tells the connection when to poll it again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CallReadiness {
-    /// The call waits for its waker, or for the client's windows.
+    /// The call cannot continue until it is woken, or until flow control or the connection's output buffer lets it send more.
     Waits,
     /// The call can continue at once, but lets the connection's other calls run first.
     Yields,
@@ -72,7 +72,7 @@ impl ResponseBody {
                 end.finish(None);
             }
             if mark.is_some() {
-                // The server has made this status in the handler's place, so no handler will read the rest of the
+                // This error status comes from the server itself (for example after a deadline), so no handler will read the rest of the
                 // request.
                 session.close_answered(stream);
             }
@@ -121,7 +121,8 @@ impl ResponseBody {
         }
     }
 
-    /// Waits for the body or for the client's windows, unless the stream has to end.
+    /// Called when the response cannot send more yet. Returns `Waits`, unless a streaming response has passed its deadline or `is_stopping`
+    /// is set, in which case it is ended with an error status.
     fn wait(&mut self, stream: u32, session: &mut Session, is_stopping: bool, cx: &mut Context<'_>) -> CallReadiness {
         match self.end.as_mut().and_then(|end| end.poll_early(is_stopping, cx)) {
             Some(status) => self.abort(&status, stream, session),

@@ -26,7 +26,7 @@ pub(crate) struct Wakeups(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// Streams of woken calls, each at most once.
+    /// The HTTP/2 stream IDs of the calls that were woken and have to be polled, each at most once.
     woken: Vec<u32>,
     /// Streams whose handlers have read request bytes, with the number of bytes.
     read: Vec<(u32, usize)>,
@@ -59,7 +59,8 @@ impl Wakeups {
         }
     }
 
-    /// Reports that a handler has started or stopped waiting for a whole message.
+    /// Tells the connection's task that a handler has started or stopped waiting for the rest of a large request message, so that the task
+    /// adjusts the stream's flow-control window.
     pub(super) fn report_asked(&self, stream: u32) {
         let mut state = self.0.lock();
         state.asked.push(stream);

@@ -34,8 +34,9 @@ pub(super) const DECODED_BYTES_PER_RECEIVE: usize = 512 * 1024;
 /// Streams commonly send chunks of 64 KiB. Such a chunk and its framing fit into this window, whereas HTTP/2's default
 /// of 65,535 bytes would cost each of them an extra round trip.
 pub(crate) const NARROW_WINDOW_BYTES: u32 = 65 * 1024;
-/// When a connection to a server other than Consul's has this many unread request bytes, its streams' receive windows
-/// are reduced. The bytes by which its windows have grown are added to this threshold.
+/// When handlers have left this many request bytes of one connection unread, the receive windows of its streams are reduced.
+///
+/// Any automatic growth of those windows is added to this threshold. It does not apply on Consul's own ports.
 pub(super) const NARROW_FROM_UNREAD_BYTES: u32 = 16 * 1024 * 1024;
 /// Largest receive window that can be set.
 pub(crate) const WINDOW_BYTES_MAX: u32 = 64 * 1024 * 1024;
@@ -49,9 +50,10 @@ pub(crate) const RECEIVE_WINDOW_BYTES: u32 = 1024 * 1024;
 ///
 /// It is several stream windows, so that one call that does not read cannot stall the others.
 pub(super) const UNREAD_BYTES_MAX: u32 = 8 * 1024 * 1024;
-/// The limit on a connection's unread request bytes on a server other than Consul's, whose layers may queue many calls.
+/// The limit on the request bytes of one connection that handlers have not read, for general-purpose gRPC servers.
 ///
-/// Beyond it, a call gets no window until its handler begins to read. A large memory limit of the server raises it.
+/// It is higher than on Consul's own ports, because a user's middleware may queue many calls. Beyond it, a stream's flow-control window
+/// stays closed until its handler begins to read. A large memory limit of the server raises it.
 pub(crate) const APPLICATION_UNREAD_BYTES_MAX: u32 = 256 * 1024 * 1024;
 
 /// No new call starts while this many bytes of output are unwritten.
@@ -87,7 +89,7 @@ impl FloodMeter {
         Self { since: now, wasted_frames: 0, pending_resets: 0 }
     }
 
-    /// Starts a new period if the current period is over.
+    /// Resets the counts of the client's useless frames and stream resets, if `FLOOD_PERIOD` has passed since counting began.
     pub(super) fn advance(&mut self, now: Instant) {
         if now.saturating_duration_since(self.since) >= FLOOD_PERIOD {
             *self = Self::new(now);

@@ -85,8 +85,8 @@ impl Liveness {
         self.release(output);
         if payload == BDP_PING {
             self.held_until = Some(now + KEEPALIVE_INTERVAL);
-            // Do not delay the acknowledgement if much data was sent, or none. The estimator pings only after it has
-            // received data, so a ping that follows no data has another purpose, whatever its payload.
+            // Acknowledge this bandwidth-probing (BDP) ping at once if much data was sent, or none. grpc-go sends such a ping only after it
+            // has received data, so a ping that follows no data has another purpose, whatever its payload.
             if !(1..BDP_SAMPLE_BYTES).contains(&self.sample_bytes) {
                 self.release(output);
             }

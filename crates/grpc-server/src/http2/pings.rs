@@ -24,7 +24,7 @@ pub(crate) struct Pings {
 }
 
 impl Pings {
-    /// Clears the strikes, because a response frame is being sent.
+    /// Records that a response frame is being sent, so that the client's next ping resets its count of too frequent pings (gRFC A8).
     pub(crate) fn reset(&mut self) {
         self.is_reset = true;
     }

@@ -64,7 +64,7 @@ pub struct Session {
     streams: HashMap<u32, Stream>,
     /// The highest stream ID that the client has used so far.
     last_stream: u32,
-    /// Value of `last_stream` when the current call of `receive` began.
+    /// The highest stream ID that the client had used before the bytes that are being processed now. Higher IDs were opened by these bytes.
     last_earlier_stream: u32,
     /// The streams whose requests `next_request` has not yet returned, oldest first.
     new_requests: VecDeque<u32>,
@@ -260,8 +260,8 @@ impl Session {
         None
     }
 
-    /// Holds back `DATA` frames while at least `bytes` of output are unwritten. A small response cannot overtake what
-    /// is already in the output, so the driver sets a low limit on a slow link.
+    /// Holds back `DATA` frames while at least `bytes` of output are unwritten. A small response cannot overtake what is already in the
+    /// output, so the connection's task sets a low limit on a slow link.
     pub(crate) fn limit_data(&mut self, bytes: usize) {
         self.data_limit = bytes.min(BACKLOG_BYTES_STOP_SERVING);
     }
@@ -315,7 +315,7 @@ impl Session {
         }
     }
 
-    /// Sends the final `GOAWAY` without the first one. It tells the client that no later stream has been processed.
+    /// Sends a `GOAWAY` that names the last stream that is served. It skips the advance `GOAWAY` with which a graceful shutdown begins.
     pub(crate) fn go_away_at_once(&mut self, reason: &str) {
         self.go_away(ErrorCode::NoError, reason);
     }

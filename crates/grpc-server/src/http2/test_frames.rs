@@ -35,7 +35,7 @@ pub(crate) fn field(name: &str, value: &str) -> Vec<u8> {
     bytes
 }
 
-/// Header block of a call.
+/// Returns the HPACK-encoded headers of a minimal gRPC request to `path` for tests: `POST`, `http`, the path and the content type.
 pub(crate) fn block(path: &str) -> Vec<u8> {
     [vec![0x83, 0x86], field(":path", path), field("content-type", "application/grpc")].concat()
 }

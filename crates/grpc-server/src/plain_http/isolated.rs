@@ -9,7 +9,7 @@ impl<T> Isolated<T> {
         Self(Some(value))
     }
 
-    /// Returns the value, unless it has panicked.
+    /// Returns the wrapped future or body, or `None` if it has been dropped because it panicked.
     pub(super) fn get(&self) -> Option<&T> {
         self.0.as_ref()
     }

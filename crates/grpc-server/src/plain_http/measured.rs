@@ -84,7 +84,8 @@ impl RequestMetrics {
     }
 }
 
-/// A request that is still to be recorded. Dropping it records the request as cancelled.
+/// Times a plain HTTP request in progress, for its duration metric and its tracing span. Dropping it before `finish` records the request as
+/// cancelled.
 pub(super) struct RequestTimer {
     /// The metrics in which to record the request, or `None` once it has been recorded.
     metrics: Option<Arc<RequestMetrics>>,

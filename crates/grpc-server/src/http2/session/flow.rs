@@ -46,7 +46,7 @@ pub(crate) enum Pressure {
 /// The numbers of calls that were refused for lack of memory.
 #[derive(Debug, Default)]
 pub(crate) struct MemoryRefusals {
-    /// Calls refused under [`Pressure::Full`].
+    /// The number of calls that were refused because the server had reached its memory limit ([`Pressure::Full`]).
     pub(crate) full: u32,
     /// Calls refused because the connection had reached its limit on large headers.
     pub(crate) headers: u32,
@@ -105,8 +105,8 @@ impl Session {
             Pressure::None if (unread as usize) < NARROW_FROM_UNREAD_BYTES as usize + self.promised_bytes() => 0,
             _ => narrowing,
         };
-        // Narrow at once, but widen with hysteresis: only after `NARROW_TIME_MIN`, and to the full size only when
-        // little is unread.
+        // Shrink the streams' receive windows at once, but enlarge them with hysteresis: only after `NARROW_TIME_MIN`, and to the full size
+        // only when little is unread.
         let withheld = if needed >= self.withheld {
             self.narrow_until = now + NARROW_TIME_MIN;
             needed
@@ -121,7 +121,8 @@ impl Session {
             frame::put_settings(&mut self.output.frames, &[(setting::INITIAL_WINDOW_SIZE, wide - withheld)]);
             self.unacknowledged_settings = self.unacknowledged_settings.saturating_add(1);
             self.overrun_bytes = 0;
-            // A stream whose handler waits for bytes may have no window left now.
+            // The new setting changes the window of every open stream. It may leave none to a stream whose handler waits for bytes, so send
+            // `WINDOW_UPDATE`s where needed.
             Vec::from_iter(self.streams.keys().copied()).into_iter().for_each(|id| self.reopen_stream(id, 0));
             self.release_connection(0);
         }
@@ -149,8 +150,8 @@ impl Session {
     pub(super) fn release_connection(&mut self, bytes: u32) {
         let unread_max = if self.rules().unread_closes_connection_window { UNREAD_BYTES_MAX } else { u32::MAX };
         self.receive_window.unread -= bytes;
-        // Until the client has acknowledged that the stream windows are closed, only the connection's window holds it
-        // back.
+        // After the server has set the initial stream window to zero, the client obeys that only once it has acknowledged the setting.
+        // Until then only the connection's window limits what it sends, so do not replenish that window.
         if !self.has_closed_windows() || self.unacknowledged_settings == 0 {
             self.receive_window.reopen(0, self.settings.connection_window, unread_max, &mut self.output.frames);
         }

@@ -67,12 +67,12 @@ impl Session {
         self.growth.as_ref().map_or(initial, |growth| growth.sizes.size(stream, initial))
     }
 
-    /// Returns the bytes by which growth lets the unread data of all streams exceed their initial windows.
+    /// Returns the total number of bytes by which the streams' receive windows have been grown beyond their initial size.
     pub(super) fn promised_bytes(&self) -> usize {
         self.growth.as_ref().map_or(0, |growth| growth.sizes.promised())
     }
 
-    /// Gives back the window growth of a stream that will receive no more data.
+    /// Releases the memory that was set aside for enlarging a stream's receive window, because the stream will receive no more data.
     #[inline]
     pub(super) fn finish_growth(&mut self, stream: u32) {
         if let Some(growth) = &mut self.growth {

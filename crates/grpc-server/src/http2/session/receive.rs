@@ -37,8 +37,8 @@ impl Session {
         self.liveness.received(now);
         self.flood.advance(now);
         self.decoded_bytes = 0;
-        // A request from an earlier read that is still waiting has not started only because the server reads ahead.
-        // That is not the client's fault, so the limit on reset streams treats its call as started.
+        // The rapid-reset guard counts streams that are reset before their calls start. If a request from an earlier read still waits, the
+        // server is reading faster than it starts calls. That is not the client's fault, so clear the count as if that call had started.
         self.last_earlier_stream = self.last_stream;
         if self.new_requests.iter().rev().any(|id| self.streams.contains_key(id)) {
             self.flood.call_begins();
@@ -129,8 +129,8 @@ impl Session {
         events: &mut Events<'_>,
     ) -> Result<(), Violation> {
         let (fragment, ends_block) = frame.continuing(block.start)?;
-        // An incomplete header block can be refused only by closing the connection. So the lower limit for a full
-        // server applies only if no stream is open, and no call that was admitted can fail by it.
+        // An incomplete header block can be refused only by closing the connection. So even when the server is out of request memory, the
+        // smaller size limit applies only if no stream is open. Otherwise the close would fail calls that are already running.
         let may_refuse = self.pressure == Pressure::Full && self.streams.is_empty();
         let bytes_max = if may_refuse { RequestMemory::CONNECTION_ALLOWANCE_BYTES } else { HEADER_BLOCK_BYTES_MAX };
         if block.bytes.len() + fragment.len() > bytes_max {
