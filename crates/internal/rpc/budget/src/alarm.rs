@@ -24,8 +24,8 @@ thread_local! {
 
 struct Alarm {
     due: Instant,
-    /// The runtime that drives the timer. Calls on another runtime must not share the alarm, because this runtime may not be running, and
-    /// its timers would then never fire.
+    /// The runtime that drives this shared timer. Calls on another runtime must not wait on it, because this runtime may not be running,
+    /// and its timers would then never fire.
     runtime: Id,
     /// The timer and the tasks that wait for it, or `None` once the alarm has fired.
     waiting: Mutex<Option<Waiting>>,
@@ -81,7 +81,8 @@ impl SharedAlarm {
         let alarm = LATEST.with_borrow_mut(|latest| match latest {
             Some(alarm) if fits(alarm) => Arc::clone(alarm),
             _ => {
-                // Wait at most half of the time until the deadline, so that later calls with a shorter timeout can share this alarm too.
+                // Set the new timer to at most half of the time until the deadline, so that later calls with a shorter timeout can reuse
+                // it.
                 let wait = deadline.map_or(wait_max, |end| wait_max.min(end.saturating_duration_since(now) / 2));
                 Arc::clone(latest.insert(Alarm::set(now + wait, runtime)))
             }

@@ -21,15 +21,15 @@ use crate::{
     pool::{self, AnyOutput, AnyWork, LanePermits, Ran},
 };
 
-/// Units of work that a connection may do in one poll of its task. After that, it starts no further call until it has yielded to other
-/// connections.
+/// The CPU budget for one poll of a connection's task, in units of about one visited row or 128 copied bytes. After that, the connection
+/// starts no further call until it has yielded.
 pub const CONNECTION_TURN_UNITS: u64 = 8 * 1024;
 
 /// Limit on the total size of the large requests that one connection may have in flight.
 pub const LARGE_REQUESTS_BYTES_MAX: usize = 128 * 1024 * 1024;
 
-/// Number of 64-bit words in [`Share::costly`], the bit set of methods whose last call was costly. Methods whose indexes differ by a
-/// multiple of 256 share a bit.
+/// Number of 64-bit words in [`Share::costly`], the bit set of methods whose last call took so long that it needed the thread pool. Methods
+/// whose indexes differ by a multiple of 256 share a bit.
 const COSTLY_WORDS: usize = 4;
 
 /// Tracks one connection's use of the thread pool. Its state is allocated only when it is first needed, usually for the connection's first
@@ -46,8 +46,8 @@ pub(crate) struct Share {
     places: LanePermits,
     /// One bit for each method whose last call on this connection was costly, which means that it needed the thread pool.
     costly: [AtomicU64; COSTLY_WORDS],
-    /// True while costly reads are paused because the peer has left too many responses unread. Each paused read holds a receiver of this
-    /// channel.
+    /// True while read-only calls may not run on the thread pool, because the peer has left too many responses unread. Each waiting call
+    /// holds a receiver of this channel.
     holds_reads: watch::Sender<bool>,
     /// The total size of the connection's large requests in flight, which is the sum of its [`Reservation`]s.
     reserved_bytes: AtomicUsize,
@@ -68,8 +68,8 @@ pub struct Serving {
 }
 
 impl Account {
-    /// Begins one poll of the connection, by moving the account into a thread-local. Calls on this thread are charged to the account until
-    /// [`Serving::end`] returns it.
+    /// Begins one poll of a connection, by moving its CPU accounting state into a thread-local. Work on this thread counts against that
+    /// connection's limits until [`Serving::end`] returns the state.
     #[inline]
     pub fn begin_turn(&mut self) -> Serving {
         let outer_end = TURN_END.replace(Some(spent().saturating_add(CONNECTION_TURN_UNITS)));
@@ -78,7 +78,7 @@ impl Account {
 }
 
 impl Serving {
-    /// Ends the poll of the connection, and takes the connection's account back out of the thread-local.
+    /// Ends the poll of a connection, and takes its CPU accounting state back out of the thread-local, to be kept for the next poll.
     #[inline]
     pub fn end(self) -> Account {
         Account(SHARE.take())
@@ -135,8 +135,8 @@ impl fmt::Debug for Reservation {
     }
 }
 
-/// Wraps `future` so that its work is charged to the connection that this thread is polling now, even if another task polls the future
-/// later.
+/// Wraps `future` so that its use of the thread pool counts against the limits of the connection that this thread is polling now, even if
+/// another task polls the future later.
 pub fn charged_to_connection<F: Future>(future: F) -> impl Future<Output = F::Output> {
     let mut account = Account(Some(Share::current()));
     async move {
@@ -158,12 +158,13 @@ pub fn connection_turn_is_over() -> bool {
     TURN_END.get().is_some_and(|end| spent() >= end)
 }
 
-/// Makes the current connection yield before it starts another call. This is used when one of its calls has run for a whole time slice.
+/// Makes the current connection yield before it starts another call. This is used when one of its calls has occupied the thread for more
+/// than the allowed millisecond.
 pub(crate) fn end_connection_turn() {
     TURN_END.set(TURN_END.get().map(|_| 0));
 }
 
-/// Pauses the current connection's costly reads before they run on the pool, or resumes them if `holds` is false.
+/// Pauses the current connection's CPU-heavy read-only calls before they run on the thread pool, or resumes them if `holds` is false.
 ///
 /// This is backpressure: a connection pauses its reads while its peer has left many responses unread, so that it does not produce more
 /// responses.
@@ -176,7 +177,7 @@ pub fn hold_reads(holds: bool) {
     }
 }
 
-/// Returns true if a read of the current connection is held back by [`hold_reads`].
+/// Returns true if a read-only call of the current connection is waiting because [`hold_reads`] has paused such calls for backpressure.
 pub fn reads_are_waiting() -> bool {
     SHARE.with_borrow(|share| share.as_ref().is_some_and(|share| share.holds_reads.receiver_count() > 0))
 }
@@ -232,8 +233,8 @@ impl Share {
         }
     }
 
-    /// Returns the future of [`queue`](Self::queue) in a box, because an `async fn` is otherwise compiled again in each crate that awaits
-    /// it.
+    /// Runs `work` on the thread pool, by calling [`queue`](Self::queue). The future is boxed here, because an `async fn` is otherwise
+    /// compiled again in each crate that awaits it.
     #[inline(never)]
     fn run_any<'a>(
         self: &'a Arc<Self>,
@@ -245,8 +246,10 @@ impl Share {
         Box::pin(self.queue(lane, is_read, interruptible, work))
     }
 
-    /// Waits for the connection's permit and the pool's permit for `lane`, and then runs `work`. A read also waits while the connection's
-    /// reads are paused.
+    /// Runs `work` on the thread pool at the priority level `lane`, once both the connection's and the process's concurrency limit allow
+    /// it.
+    ///
+    /// A read-only call also waits while the connection applies backpressure because its peer is not reading responses.
     ///
     /// A separate task acquires and holds the permits, to avoid a deadlock. The caller may be part of a future that itself runs on the
     /// pool, and so is polled only when that future gets a permit. If the caller held a permit while it waited to be polled, a few such
@@ -260,15 +263,15 @@ impl Share {
     ) -> Ran<AnyOutput> {
         loop {
             if is_read && *self.holds_reads.borrow() {
-                // The wait cannot fail, because `self` owns the channel's sender.
+                // Wait until read-only calls are resumed. This cannot fail, because `self` owns the sender of `holds_reads`.
                 let _ = self.holds_reads.subscribe().wait_for(|holds| !holds).await.map(drop);
             }
             let share = Arc::clone(self);
             let attempt = pool::in_own_task(async move {
                 let _place = share.places.take(lane).await;
                 if is_read && *share.holds_reads.borrow() {
-                    // Reads were paused while this read waited for its permit. It releases the permit, because writes are not paused and
-                    // may need it.
+                    // The connection has paused its read-only calls while this one waited for the semaphore. Release the permit and wait
+                    // again, because writes are not paused and may need it.
                     return Err(work);
                 }
                 Ok(pool::run(lane, interruptible, work).await)

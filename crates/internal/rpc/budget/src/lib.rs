@@ -1,9 +1,10 @@
 //! Keeps costly calls off the threads that serve connections.
 //!
-//! The cost of a call is not known in advance: the same list has ten rows in one datacenter and a million in another. So every call starts
-//! on the thread that polls its connection, and loops whose length depends on the request report their progress with [`spend`]. A call may
-//! run there for one time slice of a millisecond, which this crate calls a *turn*. A read-only call that exceeds its turn is interrupted,
-//! and restarts from the beginning on a thread pool of limited size. A cheap call never reads a clock or changes threads.
+//! The cost of a call is not known in advance: the same list has ten rows in one datacenter and a million in another. So a call starts on
+//! the thread that polls its connection, unless its request is large or the connection's last call of that method was costly. Loops whose
+//! length depends on the request report their progress with [`spend`]. A call may run on that thread for one time slice of a millisecond,
+//! which this crate calls a *turn*. A read-only call that exceeds its turn is interrupted, and restarts from the beginning on a thread pool
+//! of limited size. A cheap call normally neither reads a clock nor changes threads.
 //!
 //! An interruption unwinds the stack as a panic does, without the panic hook. It never yields a partial result, but code that calls
 //! [`spend`] must leave shared data consistent when it unwinds. With `panic = "abort"` nothing is interrupted.
@@ -47,11 +48,12 @@ pub const LARGE_REQUEST_BYTES: usize = 32 * 1024;
 /// The number of copied or searched bytes that count as one unit of work, the unit in which a call reports its CPU cost.
 pub const BYTES_PER_UNIT: usize = 128;
 
-/// Reports that the current thread has done `units` of work. One unit is about the cost of visiting one row, or of copying
-/// [`BYTES_PER_UNIT`] bytes.
+/// Reports the CPU cost of the running RPC call, so that a long call can be moved off its connection's thread.
 ///
-/// The units mainly decide how often the clock is read, so they need not be exact. If the current work has exceeded its time limit and may
-/// be interrupted, this function unwinds the stack.
+/// One unit is about the cost of visiting one table row, or of copying [`BYTES_PER_UNIT`] bytes.
+///
+/// The units mainly decide how often the clock is read, so they need not be exact. If the call has exceeded its time limit and is safe to
+/// restart, this function aborts it by unwinding the stack.
 #[inline]
 pub fn spend(units: usize) {
     #[cfg(feature = "tokio")]
@@ -60,7 +62,10 @@ pub fn spend(units: usize) {
     let _unmetered = units;
 }
 
-/// Calls [`spend`] for one item of the given size: one unit for the item, and one for every [`BYTES_PER_UNIT`] bytes.
+/// Reports the CPU cost of processing one item of this size to [`spend`], which may abort a long call in order to restart it on a thread
+/// pool.
+///
+/// The item counts as one unit of work, plus one for every [`BYTES_PER_UNIT`] bytes.
 #[inline]
 pub fn spend_on_bytes(bytes: usize) {
     spend(1 + bytes / BYTES_PER_UNIT);

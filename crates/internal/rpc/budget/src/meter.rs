@@ -12,24 +12,27 @@ use crate::pool;
 /// The time slice for which a call may run on its connection's thread. A call that needs longer moves to the thread pool.
 pub const TURN: Duration = Duration::from_millis(1);
 
-/// Units of work between two readings of the clock. Timing starts at the first reading, so work that spends fewer units than this never
-/// reads the clock and is never interrupted.
+/// A call's time limit is checked once for this many units of reported work (about one table row each).
+///
+/// Timing starts at the first check, so a call that reports fewer units never reads the clock and is never aborted.
 const UNITS_PER_CHECK: u64 = 256;
 
-/// This many units of work are assumed to take at least a microsecond. So work that reports the units of a large step in advance is
-/// interrupted before that step, although the clock has not advanced yet.
+/// This many units of reported work (about one table row each) are assumed to take at least a microsecond.
+///
+/// So a call that announces an expensive operation can be aborted for exceeding its time limit before it performs that operation.
 const UNITS_PER_MICROSECOND: u64 = 64;
 
-/// Says where a piece of work may be interrupted. An interruption is allowed only where restarting the work from its beginning is harmless.
+/// Says at which points a call that exceeds its time limit may be aborted by unwinding, to be restarted on the thread pool. That is allowed
+/// only where a restart is harmless.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Interruptible {
     Everywhere,
-    /// The work may be interrupted only while it runs inside [`repeatable`].
+    /// The call may be aborted and restarted only while it runs a closure passed to [`repeatable`], which has no side effects.
     WhereMarked,
     Nowhere,
 }
 
-/// The time limit of a piece of work.
+/// How long a call may compute before it is aborted or moved to another thread.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Limit {
     Time(Duration),
@@ -42,9 +45,9 @@ pub(crate) enum Limit {
 struct Scope {
     limit: Limit,
     interruptible: Interruptible,
-    /// The value of the thread's counter of work units when this work began.
+    /// The value of the thread's counter of reported CPU work when the time-limited closure began.
     first_unit: u64,
-    /// The time at which the clock was first read for this work.
+    /// The time from which the limit is measured. To save clock reads, it is set only at the first check of the limit.
     began: Option<Instant>,
     is_over: bool,
 }
@@ -59,7 +62,7 @@ thread_local! {
     static METER: Meter = const { Meter { spent: Cell::new(0), next_check: Cell::new(u64::MAX), scope: Cell::new(None) } };
 }
 
-/// The panic payload that distinguishes an interruption from a real panic.
+/// The panic payload with which a call that has exceeded its time limit is unwound. Its type distinguishes that from a real panic.
 struct Interruption;
 
 /// The result of running a piece of work under a time limit.
@@ -82,7 +85,8 @@ pub(crate) fn spend(units: u64) {
     }
 }
 
-/// Returns the units that this thread has spent so far. The difference of two readings measures work without a clock.
+/// Returns the total CPU work that code on this thread has reported with `spend`. The difference of two readings measures work without a
+/// clock.
 #[inline]
 pub fn spent() -> u64 {
     METER.with(|meter| meter.spent.get())
@@ -103,13 +107,16 @@ fn check() {
         meter.scope.set(Some(scope));
         scope.is_over && scope.interruptible == Interruptible::Everywhere
     });
-    // A destructor that runs while the stack unwinds may spend too. Unwinding out of that destructor would abort the process.
+    // Do not start a second unwind: a destructor that runs during unwinding may call `spend` too, and unwinding out of that destructor
+    // would abort the process.
     if must_stop && cfg!(panic = "unwind") && !thread::panicking() {
         resume_unwind(Box::new(Interruption));
     }
 }
 
-/// Runs `work` under a limit. An enclosing limit is suspended meanwhile, so that an interruption ends only the innermost work.
+/// Runs `work` under a time limit, and aborts it by unwinding if it exceeds the limit where `interruptible` allows that.
+///
+/// An enclosing limit is suspended meanwhile, so only the innermost closure is aborted.
 #[inline]
 pub(crate) fn metered<T>(limit: Limit, interruptible: Interruptible, work: impl FnOnce() -> T) -> Metered<T> {
     let (outer, outer_check) = METER.with(|meter| {
@@ -151,18 +158,18 @@ pub fn within<T>(limit: Duration, work: impl FnOnce() -> T) -> Option<T> {
     }
 }
 
-/// Reports a whole time slice ([`TURN`]) of work. Call it before a step that would block the thread, so that an interruptible call restarts
-/// on the pool instead.
+/// Reports as much CPU work as a call may do on its connection's thread ([`TURN`]). Call it before a blocking operation, so that a
+/// restartable call is aborted and runs on the thread pool instead.
 pub fn give_up_turn() {
     spend(TURN.as_micros() as u64 * UNITS_PER_MICROSECOND);
 }
 
-/// Runs `beginning`, the first part of a write, and allows interruptions during that part. Neither it nor anything before it in the call
-/// may have side effects.
+/// Runs `beginning`, the first part of a call that writes, and marks it as safe to abort and repeat. Neither it nor anything before it in
+/// the call may have side effects.
 ///
-/// If the call exceeds its time slice within `beginning`, the whole call restarts on the pool.
+/// If the call exceeds its millisecond on the connection's thread within `beginning`, the whole call restarts on the thread pool.
 pub fn repeatable<T>(beginning: impl FnOnce() -> T) -> T {
-    /// Changes where the current work may be interrupted to `to`, if that setting is `from`. Returns true if it has changed the setting.
+    /// Sets the running call's abort policy to `to`, if that policy is currently `from`. Returns true if it has done so.
     fn switch(from: Interruptible, to: Interruptible) -> bool {
         METER.with(|meter| {
             let scope = meter.scope.get().filter(|scope| scope.interruptible == from);

@@ -1,9 +1,9 @@
 //! The thread pool for costly work. It is a multilevel feedback queue, whose three levels are called *lanes*.
 //!
 //! Each lane has a limited number of permits, called *places*, and a time limit. A job normally starts in the first lane. When it reaches
-//! that lane's time limit, it takes a free place in the next lane and continues. If no place is free, the job is interrupted and queues for
-//! the next lane. So jobs that take seconds fill only the last lane, and occupy a place that short jobs need for no longer than the first
-//! lane's time limit.
+//! that lane's time limit, it takes a free place in the next lane and continues. If no place is free, a job that is safe to restart is
+//! interrupted and queues for the next lane. So such jobs, even if they take seconds, occupy a place that short jobs need for no longer
+//! than the first lane's time limit. Any other job keeps running in its lane.
 use std::{
     any::Any,
     cell::RefCell,
@@ -33,7 +33,7 @@ pub const LANE_WIDTH_MAX: usize = 16;
 
 pub(crate) const LANES: usize = 3;
 
-/// One fair semaphore for each lane of the pool. A job needs a permit of a lane to run in that lane.
+/// One fair semaphore for each of the thread pool's three priority levels (lanes). It limits how many jobs run at that level at once.
 pub(crate) struct LanePermits([Arc<Semaphore>; LANES]);
 
 impl Default for LanePermits {
@@ -55,10 +55,12 @@ impl LanePermits {
     }
 }
 
-/// The permits of the pool. The whole process shares one pool, because all its servers compete for the same cores.
+/// The concurrency limits of the thread pool for CPU-heavy calls. The whole process shares one pool, because all its servers compete for
+/// the same cores.
 static POOL: LazyLock<LanePermits> = LazyLock::new(LanePermits::default);
 
-/// Work that runs on a thread of the pool.
+/// The scheduling state of a CPU-heavy call that is running on a blocking thread: its priority level, its permit, and its cancellation
+/// flag.
 struct Job {
     lane: usize,
     place: Option<OwnedSemaphorePermit>,
@@ -78,7 +80,7 @@ impl Drop for CancelOnDrop {
     }
 }
 
-/// Drops this thread's job, and so releases the job's lane permit, even if the job panics.
+/// A guard that clears the thread-local `JOB`, and so releases the job's permit to run on the thread pool, even if the job panics.
 struct FreeOnDrop;
 
 impl Drop for FreeOnDrop {
@@ -101,10 +103,10 @@ pub(crate) enum Ran<T> {
     Needs(usize),
 }
 
-/// Returns true if this thread's job may continue after it has run for `used`.
+/// Returns true if the job on this thread of the thread pool may continue after it has run for `used`.
 ///
-/// A job that has exceeded its lane's time limit moves to the next lane if a permit is free there. The result is false if no permit is
-/// free, or if the job has been cancelled.
+/// A job that has exceeded the time limit of its priority level (lane) moves down to the next level if a permit is free there. The result
+/// is false if no permit is free, or if the job has been cancelled.
 pub(crate) fn may_continue(used: Duration) -> bool {
     JOB.with_borrow_mut(|job| {
         let Some(job) = job else { return true };
@@ -116,8 +118,8 @@ pub(crate) fn may_continue(used: Duration) -> bool {
     })
 }
 
-/// Runs `work` on a blocking thread as soon as it gets a permit for `lane`. Permits are granted in order of arrival. Dropping the future
-/// interrupts the work, if it is interruptible.
+/// Runs `work` on a blocking thread, once the concurrency limit of the priority level `lane` allows it. Jobs start in order of arrival.
+/// Dropping the future aborts the work, if it is interruptible.
 ///
 /// # Panics
 /// The work has panicked.

@@ -1,5 +1,5 @@
-//! Thread-local values that are set for the duration of a scope. Interrupting costly work unwinds the stack, so only a drop guard restores
-//! the previous value reliably.
+//! Sets a thread-local value for the duration of a scope. A drop guard restores the previous value, because a call that exceeds its CPU
+//! time limit is aborted by unwinding the stack.
 use std::{
     cell::{Cell, RefCell},
     thread::LocalKey,
@@ -7,7 +7,7 @@ use std::{
 
 /// A cell of a thread-local that holds an optional value.
 pub trait Slot: 'static {
-    /// What the cell may hold.
+    /// The type `T` of the value in the thread-local's `Cell<Option<T>>` or `RefCell<Option<T>>`.
     type Value;
 
     /// Stores a value, and returns the previous one.

@@ -15,7 +15,9 @@ use std::{
 
 use crate::LARGE_REQUEST_BYTES;
 
-/// Limit on the total capacity of the cached buffers and of those that are [on loan](borrow). It equals eight requests of the maximum size.
+/// The limit on the total capacity of the large message buffers that the process caches for reuse.
+///
+/// Buffers that were [taken](borrow) for messages that are still arriving count too. It equals eight requests of the maximum size.
 pub const SPARE_BYTES_MAX: usize = 128 << 20;
 
 /// Limit on the number of cached buffers, which keeps the linear search for a buffer short.
@@ -78,7 +80,7 @@ impl Drop for Loan {
 pub struct Recycled(Arc<Returning>);
 
 impl Recycled {
-    /// Shares the buffer.
+    /// Wraps `buffer` so that clones share it without copying, and the last clone offers it to the buffer cache when it is dropped.
     pub fn new(buffer: Vec<u8>) -> Self {
         Self(Arc::new(Returning(buffer)))
     }
@@ -128,8 +130,9 @@ fn keep(buffer: Vec<u8>) {
     }
 }
 
-/// Takes a cached buffer of this capacity, and records `lent_bytes` as on loan. On a cache miss, it frees some old buffers instead, to
-/// offset the allocation that the caller will make.
+/// Takes a buffer of this capacity from the cache. `lent_bytes` of it keep counting towards the cache's size limit.
+///
+/// On a cache miss, it frees some old buffers instead, to make up for the memory that the caller is about to allocate.
 fn take(capacity: usize, lent_bytes: usize) -> Option<Vec<u8>> {
     let taken = pool().take(capacity, lent_bytes);
     taken.ok()
@@ -170,10 +173,11 @@ impl Pool {
         Self { spares: VecDeque::new(), lent_bytes: 0, has_sweeper: false }
     }
 
-    /// Takes the newest buffer of a class, which is the most likely to be in the processor's cache.
+    /// Takes the newest cached buffer of exactly this capacity, which is the most likely to be in the processor's cache.
     ///
-    /// On a miss, it evicts the oldest buffers, up to twice `capacity` in total, and returns them as the error. Evicting keeps messages of
-    /// many sizes from piling up buffers of every class. The limit keeps a small message from evicting the buffer of a large message.
+    /// On a miss, it evicts the oldest buffers, up to twice `capacity` in total, and returns them in `Err` for the caller to free outside
+    /// the lock. Evicting keeps messages of many sizes from piling up buffers of every size. The limit keeps a small message from evicting
+    /// the buffer of a large message.
     fn take(&mut self, capacity: usize, lent_bytes: usize) -> Result<Vec<u8>, Vec<Spare>> {
         let position = self.spares.iter().rposition(|spare| spare.buffer.capacity() == capacity);
         let Some(spare) = position.and_then(|position| self.spares.remove(position)) else {

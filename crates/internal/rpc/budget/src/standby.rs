@@ -43,11 +43,12 @@ pub use self::{
     turn::{HeldTurn, offer_turn},
 };
 
-/// Set when the standby thread has been started. The function is called each time a substitute task takes over a stuck connection.
+/// Set once the watchdog thread has been started. The function is called each time a connection's task is stuck behind a blocked tokio
+/// worker, and a new task takes over polling that connection.
 static ON_TAKEOVER: OnceLock<fn()> = OnceLock::new();
 
-/// The possibly stuck workers and tasks that the standby (watchdog) thread has to check next. There is at most one entry for each
-/// connection task and for each [`PollFlag`].
+/// The list that the watchdog thread checks next: tokio workers that a handler may be blocking, and connection tasks that may be stuck
+/// behind them. Each task and each [`PollFlag`] has at most one entry.
 static NOTES: Mutex<Notes> = Mutex::new(Notes { list: Vec::new(), is_thread_asleep: false });
 static HAS_NOTES: Condvar = Condvar::new();
 
@@ -63,7 +64,8 @@ enum Note {
     Woken(Arc<Movable>),
 }
 
-/// Starts the standby thread of the process, unless it runs already or the current runtime has no second worker.
+/// Starts the process's watchdog thread, which keeps connections running while a handler blocks a tokio worker. It does nothing if the
+/// thread runs already, or the current runtime has no second worker.
 ///
 /// # Errors
 /// The operating system could not create the thread. Until a later call succeeds, [`spawn`] behaves like `tokio::spawn`.
@@ -80,7 +82,8 @@ pub fn start(on_takeover: fn()) -> io::Result<()> {
 /// Spawns the task of a connection. If the task is woken and its worker does not run it in time, a substitute task on another worker
 /// polls the future until the original task runs again.
 ///
-/// Without the standby thread, or without a second worker, this is `tokio::spawn`.
+/// This is plain `tokio::spawn` if the watchdog thread that detects such tasks has not been [started](start), or if the runtime has no
+/// second worker.
 ///
 /// # Panics
 /// There is no current runtime.
@@ -102,8 +105,8 @@ pub fn is_watching() -> bool {
 pub struct PollFlag(Arc<AtomicBool>);
 
 impl PollFlag {
-    /// Makes sure that an idle worker is woken to poll the sockets if the current worker is still busy after [`TICK`]. This usually costs
-    /// one atomic load.
+    /// Call this before polling a handler. If a tokio worker is still busy about 10 ms ([`TICK`]) later, a watchdog thread wakes an idle
+    /// worker to poll the sockets. This usually costs one atomic load.
     #[inline]
     pub fn raise(&self) {
         if !self.0.load(Relaxed) {
@@ -113,7 +116,8 @@ impl PollFlag {
 
     #[cold]
     fn leave_note(&self) {
-        // If the standby thread does not watch this runtime, nothing ever clears the flag, so later calls of `raise` stay on the fast path.
+        // Only the watchdog thread resets this `AtomicBool`. If it does not watch this runtime, the value stays true, and later calls of
+        // `raise` return after one load.
         if let (false, Some(runtime)) = (self.0.swap(true, Relaxed), watched_runtime()) {
             leave(Note::Polled(self.clone(), runtime));
         }
@@ -169,8 +173,8 @@ fn check(notes: &mut Vec<Note>, runtimes: &mut Vec<Handle>) -> Found {
         }
         stays
     });
-    // The poll flags must be cleared before the workers' states are read. A handler that starts after that read then finds its flag clear,
-    // and leaves a new note.
+    // Order the reset of each `PollFlag` above before the reads of the workers' states below. A handler that starts after those reads then
+    // finds its flag false, and registers itself for the next check.
     fence(SeqCst);
     for runtime in runtimes.drain(..).filter(has_busy_worker) {
         runtime.spawn(async {});
@@ -194,8 +198,9 @@ fn wait_for_notes() {
 }
 
 impl Note {
-    /// Checks whether the worker or task that this note records is stuck. Returns its runtime, in which possibly no worker is polling the
-    /// sockets, and whether another check is needed.
+    /// Checks a connection task that may be stuck, or resets the flag of a worker that has polled a handler.
+    ///
+    /// Returns the runtime, in which the caller may have to wake an idle worker, and whether to check again.
     fn check(&self) -> (&Handle, bool) {
         match self {
             Self::Polled(flag, runtime) => {

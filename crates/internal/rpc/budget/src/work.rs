@@ -17,8 +17,8 @@ use crate::{
     pool::Ran,
 };
 
-/// A request of at least this size skips the pool's first lane, which is for short jobs. A write cannot be interrupted, so a huge write
-/// would block that lane.
+/// A request of at least this size skips the thread pool's highest priority level, which is for short jobs. A call that writes cannot be
+/// aborted and demoted, so a huge one would block that level.
 const HUGE_REQUEST_BYTES: usize = 1024 * 1024;
 
 thread_local! {
@@ -49,13 +49,15 @@ pub struct Work {
 }
 
 impl Work {
-    /// Describes a call that changes nothing, so that it may be interrupted anywhere. `method` is the number of its method.
+    /// Creates the scheduling state of a read-only call. If it runs too long, it may be aborted at any `spend` and restarted on the thread
+    /// pool. `method` is the index of its RPC method.
     #[inline]
     pub fn read(method: u16, request_bytes: usize) -> Self {
         Self { is_read: true, ..Self::write(method, request_bytes) }
     }
 
-    /// Describes a call that may have effects. It is interrupted only within [`repeatable`](crate::repeatable).
+    /// Creates the scheduling state of a call that may have side effects. It is aborted and restarted on the thread pool only within a
+    /// closure that it passes to [`repeatable`](crate::repeatable).
     #[inline]
     pub fn write(method: u16, request_bytes: usize) -> Self {
         let is_costly = request_bytes >= LARGE_REQUEST_BYTES || was_costly(method);
@@ -71,8 +73,8 @@ impl Work {
         Self { lane: self.lane.or(Some(0)), ..self }
     }
 
-    /// Moves the call to the pool because it has exceeded its time slice. The connection then yields, and starts its next call of the same
-    /// method directly on the pool.
+    /// Moves the call to the thread pool, because it has exceeded its millisecond on the connection's thread. The connection then yields,
+    /// and starts its next call of the same method directly on the pool.
     #[must_use]
     pub fn used_up_its_turn(self) -> Self {
         Share::current().set_costly(self.method, true);
@@ -80,10 +82,10 @@ impl Work {
         self.on_pool()
     }
 
-    /// Runs the first, synchronous step of the call on the current thread, with a limit of one time slice.
+    /// Runs `step`, the synchronous start of the call, on the connection's thread with a time limit of one millisecond.
     ///
-    /// Returns `None` if the step was interrupted, or was not run because the call is already known to be costly. In that case, use
-    /// [`complete_or_restart`](Self::complete_or_restart) to start the call on the pool.
+    /// Returns `None` if `step` was aborted at that limit, or was not run because the call is already known to be CPU-heavy. In that case,
+    /// use [`complete_or_restart`](Self::complete_or_restart) to start the call on the thread pool.
     #[inline]
     pub fn begin<T>(&mut self, step: impl FnOnce() -> T) -> Option<T> {
         if self.lane.is_some() {
@@ -92,7 +94,8 @@ impl Work {
         self.in_turn(if self.is_read { Interruptible::Everywhere } else { Interruptible::WhereMarked }, step)
     }
 
-    /// Polls the call's future to completion, and never interrupts it. If one poll exceeds the time slice, all later polls run on the pool.
+    /// Polls the call's future to completion, and never aborts it. If one poll is found to take over a millisecond, all later polls run on
+    /// the thread pool for CPU-heavy calls.
     ///
     /// # Panics
     /// The future has panicked.
@@ -109,8 +112,8 @@ impl Work {
 
     /// Polls the call's future to completion. That future is `begun` or, if there is none, a new future from `start`.
     ///
-    /// Each time a read is interrupted, `start` is called to create a fresh future. `start` runs on the caller's thread, so it must only
-    /// create the future, and not do the work itself.
+    /// A read-only call that exceeds its CPU time limit is aborted, and restarts on the thread pool with a fresh future from `start`.
+    /// `start` runs on the caller's thread, so it must only create the future, and not do the work itself.
     ///
     /// # Panics
     /// The future has panicked.
@@ -138,7 +141,8 @@ impl Work {
         value
     }
 
-    /// Polls the future until it is ready. If it is interrupted, the error is the lane of the pool in which the call has to restart.
+    /// Polls the future until it is ready. If it is aborted for exceeding its CPU time limit, the error is the priority level of the thread
+    /// pool at which the call has to restart.
     async fn drive<F>(mut self, mut future: F, interruptible: Interruptible) -> Result<F::Output, usize>
     where
         F: Future<Output: Send> + Unpin + Send + 'static,
@@ -161,7 +165,7 @@ impl Work {
         if let Some(result) = in_turns.await {
             return result;
         }
-        // Few calls get here. Boxing this future keeps it out of the state of `drive`, which every pending call has in memory.
+        // Few calls move to the thread pool. Boxing that path keeps this function's future small, which every pending call has in memory.
         Box::pin(self.drive_on_pool(future, interruptible)).await
     }
 
@@ -194,7 +198,7 @@ impl Work {
     }
 }
 
-/// Waker of a future on the pool. It remembers a wake-up that comes during the poll.
+/// The waker of a future that is polled on the thread pool for CPU-heavy calls. It remembers a wake-up that comes during the poll.
 #[derive(Default)]
 struct Woken(Notify);
 
@@ -204,12 +208,13 @@ impl Wake for Woken {
     }
 }
 
-/// Runs a step that is known to be costly on the pool, and charges it to the current connection.
+/// Runs a CPU-heavy closure on the thread pool, within the current connection's limit on concurrent jobs there.
 ///
 /// # Panics
 /// The step has panicked.
 pub async fn run_on_pool<T: Send + 'static>(step: impl FnOnce() -> T + Send + 'static) -> T {
-    // The step cannot be interrupted, so it starts in the second lane. That keeps the first lane free for interruptible reads.
+    // The closure cannot be aborted if it runs long, so it starts at the second priority level. That keeps the first level free for short
+    // jobs.
     match Share::current().run(1, false, Interruptible::Nowhere, step).await {
         Ran::Done(value, _) => value,
         // This branch is never taken, because work that runs with `Interruptible::Nowhere` is never interrupted.
@@ -217,21 +222,21 @@ pub async fn run_on_pool<T: Send + 'static>(step: impl FnOnce() -> T + Send + 's
     }
 }
 
-/// Moves the current call to the pool. Use it before a step that is known to be costly.
+/// Moves the current RPC call from its connection's thread to the thread pool. Use it before a CPU-heavy operation.
 ///
-/// It returns `Ready` immediately if the call already runs on the pool, or if the current future is not driven by a [`Work`].
+/// It returns `Ready` immediately if the call already runs there, or if no [`Work`], which is what moves calls, is polling it.
 pub fn poll_move_to_pool(cx: &mut Context<'_>) -> Poll<()> {
     if is_on_pool() || WANTS_POOL.get().is_none() {
         return Poll::Ready(());
     }
     WANTS_POOL.set(Some(true));
-    // `Work` polls the outer future again without a wake-up. But a combinator in between, such as `FuturesUnordered`, may poll only those
-    // of its futures that were woken.
+    // The call's whole future will be polled again on the thread pool in any case. This wake-up is for a combinator within it, such as
+    // `FuturesUnordered`, that polls only those of its futures that were woken.
     cx.waker().wake_by_ref();
     Poll::Pending
 }
 
-/// [`poll_move_to_pool`] as a future.
+/// Moves the current RPC call to the thread pool before a CPU-heavy operation. This is the async form of [`poll_move_to_pool`].
 pub async fn move_to_pool() {
     poll_fn(poll_move_to_pool).await;
 }

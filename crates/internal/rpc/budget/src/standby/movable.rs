@@ -35,26 +35,28 @@ struct State {
     future: Option<BoxedFuture>,
     /// The future has completed or panicked, or the task that was spawned for it was aborted.
     has_ended: bool,
-    /// The waker of the task that is responsible for polling the future. It is `None` once that task has been woken.
+    /// The waker of the task that currently drives the connection's future. It is `None` once that task has been woken.
     runner: Option<Waker>,
-    /// A generation number, which is incremented when the owner polls and when a substitute is spawned. A substitute exits when it finds
-    /// that the number has changed since it was spawned.
+    /// A generation number. It is incremented when the connection's original task polls it, and when a substitute task is spawned because
+    /// that task is stuck. A substitute exits once the number has changed.
     term: u64,
     wait: Wait,
     /// True if this future is in the list that the standby (watchdog) thread checks for stuck tasks.
     is_noted: bool,
-    /// The future called `offer_turn` during its last poll, so a call's task may perform the next poll.
+    /// True if the connection allowed, during its last poll, that a handler's task polls it next to write its response (`offer_turn`).
     is_offered: bool,
 }
 
-/// How long the future has waited for its next poll.
+/// How long a connection's future has been waiting to be polled since it was woken. A watchdog thread uses it to detect a stuck task.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Wait {
     NotDue,
     Due,
-    /// The standby thread has seen once that the poll is due. If the poll is still due at the next check, that thread intervenes.
+    /// The watchdog thread has seen once that the connection was woken but not polled. If that is still so at its next check, it wakes the
+    /// connection's task or spawns a substitute.
     Checked,
-    /// A substitute task has been spawned to poll the future. It is in the runtime's global queue, from which any free worker can take it.
+    /// The connection's task is stuck behind a busy worker, so a substitute task has been spawned to poll the connection. It is in tokio's
+    /// global queue, from which any free worker can take it.
     Substituted,
 }
 
@@ -70,16 +72,18 @@ impl Movable {
             is_offered: false,
         };
         let this = Arc::new(Self { runtime, state: Mutex::new(state) });
-        // Like a woken task, a newly spawned task goes into the current worker's LIFO slot and can get stuck there, so the standby thread
-        // has to watch the first poll too.
+        // Like a woken task, a newly spawned task goes into the current tokio worker's LIFO slot, where it is stuck if that worker blocks.
+        // So register it with the watchdog thread before its first poll too.
         this.mark_due(lock(&this.state));
         let waker = Waker::from(Arc::clone(&this));
         let owner = EndOnDrop(this);
         tokio::spawn(poll_fn(move |cx| owner.poll(&waker, cx)))
     }
 
-    /// Polls the future from the task that was spawned for it (`term` is `None`), or from the substitute task that was spawned in
-    /// generation `term`. `waker` is `self`, converted to a `Waker`.
+    /// Polls the connection's future. `term` is `None` for the connection's original task. A substitute for that task passes its generation
+    /// number, and gets `Ready` once it has been superseded.
+    ///
+    /// `waker` is `self`, converted to a `Waker`.
     fn poll(self: &Arc<Self>, term: Option<u64>, waker: &Waker, cx: &mut Context<'_>) -> Poll<()> {
         let mut state = lock(&self.state);
         if state.has_ended || term.is_some_and(|term| term != state.term) {
@@ -92,15 +96,17 @@ impl Movable {
             state.wait = Wait::NotDue;
         }
         drop(state);
-        // Wake the task that this task has displaced, so that a superseded substitute exits.
+        // Another task drove the connection until now. Wake it, so that it exits if it was only a temporary substitute.
         if let Some(replaced) = replaced {
             replaced.wake();
         }
-        // If the future is missing, another task is polling it right now. Afterwards, that task wakes this task if another poll is due.
+        // `future` is `None` if another task has taken it out to poll it. When that task puts it back, it wakes this task if the connection
+        // was woken in the meantime.
         future.map_or(Poll::Pending, |future| self.run(future, waker))
     }
 
-    /// Polls the future once from a call's task, if a poll is due and the task that normally polls the future has not been woken for it.
+    /// Polls the connection once from a handler's task, which saves a task switch. It does so only if the connection needs a poll, and the
+    /// connection's own task has not been woken for it.
     pub(super) fn poll_as_guest(self: &Arc<Self>) {
         if !coop::has_budget_remaining() {
             return self.wake_runner_if_due();
@@ -112,12 +118,13 @@ impl Movable {
         {
             state.wait = Wait::NotDue;
             drop(state);
-            // The result is not needed: if the future completes, `end` wakes the task that normally polls it, and that task finishes.
+            // The result is not needed. If the connection finishes in this poll, its own task is woken and exits.
             let _ = self.run(future, &Waker::from(Arc::clone(self)));
         }
     }
 
-    /// Wakes the task that normally polls the future, if a poll is due. This delivers a wake-up that a call's task has suppressed.
+    /// Wakes the connection's task if the connection needs a poll. A handler's task calls this when it has intercepted the connection's
+    /// wake-up in order to poll the connection itself, and then does not.
     pub(super) fn wake_runner_if_due(&self) {
         let mut state = lock(&self.state);
         let runner = if state.wait != Wait::NotDue && state.future.is_some() { state.runner.take() } else { None };
@@ -131,8 +138,8 @@ impl Movable {
         IS_OFFERED.set(false);
         let ending = EndUnlessForgotten(self);
         if future.as_mut().poll(&mut Context::from_waker(waker)).is_ready() {
-            // Drop the future before `ending` wakes the spawned task, so that the task does not finish before the future's resources are
-            // released.
+            // Drop the future before the guard `ending`, which lets the connection's task finish. Whoever joins that task then knows that
+            // the connection's resources have been released.
             drop(future);
             return Poll::Ready(());
         }
@@ -156,7 +163,8 @@ impl Movable {
             }
         } else if !coop::has_budget_remaining() {
             // When a task has exhausted its cooperative budget, tokio defers its wake-up until the worker runs out of other tasks. A
-            // blocking handler may prevent that, so mark the poll as due for the standby thread to watch.
+            // blocking handler may prevent that, so treat the connection as woken, which makes the watchdog thread check that it gets
+            // polled.
             self.mark_due(state);
         }
         Poll::Pending
@@ -173,8 +181,8 @@ impl Movable {
         }
     }
 
-    /// Called by the standby thread. If the future has waited too long for a poll, this wakes its task or spawns a substitute task. Returns
-    /// true if the future needs another check.
+    /// Called by the watchdog thread. If the connection was woken and has not been polled for too long, this wakes its task, or spawns
+    /// another task to poll it. Returns true if another check is needed.
     pub(super) fn check(self: &Arc<Self>) -> bool {
         let mut state = lock(&self.state);
         if state.has_ended || matches!(state.wait, Wait::NotDue | Wait::Substituted) {
@@ -186,8 +194,8 @@ impl Movable {
         } else if state.wait == Wait::Due {
             state.wait = Wait::Checked;
         } else if let Some(runner) = state.runner.take() {
-            // The task was never woken, because its wake-up was suppressed or deferred. A wake-up from the standby thread puts it into the
-            // global queue, where any free worker finds it.
+            // The connection needs a poll, but its task was never scheduled: a handler's task has intercepted the wake-up, or tokio has
+            // deferred it. Waking it from this non-worker thread puts it into the global queue, where any free worker finds it.
             drop(state);
             runner.wake();
         } else {
@@ -206,7 +214,8 @@ impl Movable {
         true
     }
 
-    /// Marks the future as ended, drops it unless a task is polling it, and wakes the task that waits for it so that this task can finish.
+    /// Marks the connection as ended, and wakes the task that drives it, so that this task exits. It also drops the connection's future,
+    /// unless some task has taken it out to poll it.
     fn end(&self) {
         let mut state = lock(&self.state);
         state.has_ended = true;
@@ -226,8 +235,8 @@ impl Wake for Movable {
 
     fn wake_by_ref(self: &Arc<Self>) {
         let mut state = lock(&self.state);
-        // Do not wake the task during a poll, because `put_back` does so afterwards. Do not wake it either if a call's task is going to
-        // poll the future itself.
+        // Do not wake the connection's task while the connection is being polled, because the polling task does so afterwards. Do not wake
+        // it either if the wake-up comes from a handler's task that will poll the connection itself.
         let is_deferred = state.future.is_none() || state.is_offered && HeldTurn::intercepts(self);
         let runner = if is_deferred { None } else { state.runner.take() };
         self.mark_due(state);
@@ -237,7 +246,8 @@ impl Wake for Movable {
     }
 }
 
-/// The handle that the originally spawned task holds. If that task is aborted, dropping the handle drops the future.
+/// The handle through which a connection's original task polls the connection's future, which is stored outside of the task. If the task is
+/// aborted, dropping this handle drops that future too.
 struct EndOnDrop(Arc<Movable>);
 
 impl EndOnDrop {
@@ -252,8 +262,8 @@ impl Drop for EndOnDrop {
     }
 }
 
-/// A guard around one poll, which is forgotten if the poll returns `Pending`. So it marks the future as ended exactly when the future
-/// completes or panics, whichever task polls it.
+/// A guard around one poll of a connection's future. Dropping it marks the connection as ended. It is passed to `mem::forget` if the poll
+/// returns `Pending`, so it acts only on completion or on a panic.
 struct EndUnlessForgotten<'a>(&'a Movable);
 
 impl Drop for EndUnlessForgotten<'_> {

@@ -4,18 +4,19 @@
 //! notes follow each other closely, the thread keeps ticking, as the monitor thread of Go's runtime does.
 use std::time::Duration;
 
-/// The longest time from when a possibly stuck worker or task is reported to the standby thread until that thread first checks it.
+/// The longest time until the watchdog thread first checks a tokio worker that a handler may be blocking, or a connection task that may be
+/// stuck behind that worker.
 pub const TICK: Duration = Duration::from_millis(10);
 
-/// When the standby thread finds a woken task that has not been polled yet, it checks again after this time. If the task is still waiting
-/// then, it counts as stuck.
+/// When the watchdog thread finds a connection task that was woken but not yet polled, it checks again after this time. If the task is
+/// still waiting then, it counts as stuck behind a busy worker.
 const GRACE: Duration = Duration::from_millis(3);
 
 /// What the standby (watchdog) thread has found when it checked its list of possibly stuck workers and tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Found {
     NoNotes,
-    /// Some workers or tasks were reported as possibly stuck, and none of them needs another check.
+    /// The watchdog thread had workers or connection tasks to check, and none of those tasks is still waiting to be polled.
     Settled,
     WaitingTask,
 }
@@ -25,13 +26,13 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
-    /// Begins a series of checks. `idle` is the time for which the standby thread slept before new work arrived; less than one tick counts
-    /// as steady traffic.
+    /// Creates the watchdog thread's schedule when it wakes after sleeping for `idle`. A sleep shorter than `TICK` indicates steady
+    /// traffic, in which the thread keeps checking periodically.
     pub(super) fn after(idle: Duration) -> Self {
         Self { is_traffic_steady: idle < TICK }
     }
 
-    /// Returns the time until the next check, or `None` if the standby thread should sleep until it is notified.
+    /// Returns how long the watchdog thread sleeps before it looks for stuck tasks again, or `None` if it should sleep until notified.
     pub(super) fn pause(&self, found: Found) -> Option<Duration> {
         match found {
             Found::NoNotes => None,

@@ -7,21 +7,22 @@
 //! So a connection with one call [offers](offer_turn) its next poll, called a *turn*, to the call's task. That task
 //! [suppresses](HeldTurn::hold) the wake-up that its response would cause, and [polls the connection](HeldTurn::take) once it has run the
 //! last of the user's code. Any other wake-up, such as the socket's, reaches the connection's task as usual. If the user's code blocks in
-//! between, the standby thread delivers the suppressed wake-up.
+//! between, a watchdog thread delivers the suppressed wake-up.
 use std::{cell::Cell, sync::Arc};
 
 use super::movable::Movable;
 use crate::Scoped;
 
 thread_local! {
-    /// True if the connection that this thread is polling has called [`offer_turn`] during this poll.
+    /// True if the connection that this thread is polling has allowed a handler's task to perform its next poll ([`offer_turn`]).
     pub(super) static IS_OFFERED: Cell<bool> = const { Cell::new(false) };
-    /// The connection whose wake-up is suppressed, so that a call's task can poll that connection itself. It is `Some` only while
-    /// [`HeldTurn::hold`] runs.
+    /// While a handler's task hands over its response in [`HeldTurn::hold`], this captures the connection that would be woken, so that the
+    /// task can poll it directly instead. It is `None` at any other time.
     static HELD: Cell<Option<HeldTurn>> = const { Cell::new(None) };
 }
 
-/// Allows a call's task to perform the next poll of the connection that is being polled now. The offer lasts until that next poll.
+/// Called by a connection while it is polled. It lets the task of a handler poll this connection next, and so write its response without a
+/// task switch. The permission lasts for one poll.
 ///
 /// A connection with several calls in flight should not call this, because the connection's task batches their responses into one write.
 #[inline]
@@ -29,18 +30,19 @@ pub fn offer_turn() {
     IS_OFFERED.set(true);
 }
 
-/// A connection's wake-up that a call's task has suppressed in order to poll the connection itself. It may be empty. Dropping it delivers
-/// the wake-up.
+/// Lets a handler's task poll its connection directly, which saves a task switch. It holds the connection whose wake-up it has intercepted,
+/// if any. Dropping it delivers that wake-up after all.
 #[derive(Default)]
 pub struct HeldTurn(Option<Arc<Movable>>);
 
 impl HeldTurn {
-    /// Runs `wake`, which hands a response or a part of a response to a connection, and suppresses the resulting wake-up of that connection
-    /// if possible.
+    /// Runs `wake`, which hands (part of) a response to a connection. If possible, it intercepts the wake-up of the connection's task, so
+    /// that the calling task can poll the connection itself.
     ///
-    /// That is possible if the connection was [spawned](super::spawn) while the standby thread was running, and has called [`offer_turn`].
+    /// That is possible if the connection was [spawned](super::spawn) while the watchdog thread was running, and has opted in with
+    /// [`offer_turn`].
     ///
-    /// Before the calling task yields, it must call [`take`](Self::take) or drop this value.
+    /// Before the calling task yields, it must either poll the connection with [`take`](Self::take), or drop this value to wake it.
     #[inline]
     pub fn hold(&mut self, wake: impl FnOnce()) {
         let _scope = Scoped::set(&HELD, std::mem::take(self));
@@ -48,7 +50,9 @@ impl HeldTurn {
         *self = HELD.take().unwrap_or_default();
     }
 
-    /// Polls the connection whose wake-up was suppressed, unless another task is polling it or is about to.
+    /// Polls the connection whose wake-up [`hold`](Self::hold) has intercepted, so that it writes the response from the current task.
+    ///
+    /// It does nothing if another task is polling the connection or is about to.
     ///
     /// The connection may start other calls during this poll. So the caller must hold no lock, and must have left its call's tracing span
     /// and task-local scopes.
@@ -59,10 +63,11 @@ impl HeldTurn {
         }
     }
 
-    /// Returns true if the current wake-up of `connection` is to be suppressed. That is so within [`hold`](Self::hold), for the first
-    /// connection that is woken there.
+    /// Returns true if this thread will poll `connection` itself, so that its task need not be woken.
+    ///
+    /// That is so for the first connection that is woken while a handler's response is handed over in [`hold`](Self::hold).
     pub(super) fn intercepts(connection: &Arc<Movable>) -> bool {
-        // `HELD` may already be destroyed, because the destructor of another thread-local can wake a connection.
+        // Use `try_with`, because this can run during thread exit: another thread-local's destructor may call a waker after `HELD` is gone.
         let Ok(Some(mut turn)) = HELD.try_with(Cell::take) else { return false };
         let is_held = Arc::ptr_eq(turn.0.get_or_insert_with(|| Arc::clone(connection)), connection);
         HELD.set(Some(turn));
