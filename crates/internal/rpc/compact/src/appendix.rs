@@ -1,6 +1,10 @@
-//! The binary representations that a message carries beside the readable ones.
+//! Reads and writes a message's *appendix*. Some types, such as `IpAddr`, serialize as text or as binary depending on serde's
+//! `is_human_readable`.
 //!
-//! The appendix is the last entry of the table of shapes, and no record refers to it.
+//! The value has the text form, and the appendix the binary form.
+//!
+//! A message ends with a table of *shapes*, which are the lists of field names of its structs. The appendix is the last entry of that
+//! table, and no struct refers to it.
 //!
 //! ```text
 //! 91 db | length of the rest (u32) | alternatives | that length again (u32) | status | ff
@@ -27,50 +31,63 @@ const HEAD: [u8; 2] = [m::FIXLIST | 1, m::STR32];
 const HEAD_BYTES: usize = HEAD.len() + size_of::<u32>();
 const LAST_BYTE: u8 = 0xff;
 
-/// A part of a value that has a second representation, for formats that are not human-readable.
+/// The binary form of one part of a message, such as an `IpAddr`, that serializes differently when serde's `is_human_readable` is false. It
+/// is sent in addition to the human-readable form.
 #[derive(Clone, Debug)]
 pub(crate) struct Alternative<'m> {
-    /// The readable representation, within the encoded value.
+    /// The byte range of this part's human-readable form within the encoded value.
     pub(crate) place: Range<usize>,
-    /// The binary representation. It has maps in place of records, so it does not depend on the table.
+    /// The encoding of this part when `is_human_readable` is false. Its structs are written as maps, so it does not depend on the message's
+    /// table of field names.
     pub(crate) binary: &'m [u8],
-    /// The sender's type reads this part directly, and not from serde's buffer. On the wire, the offset then has 64 bits.
+    /// True if the sender's type deserializes this part directly, and not from the buffer that serde uses for `flatten` and untagged enums.
+    ///
+    /// On the wire, this flag is set by writing the part's offset in 64 bits.
     pub(crate) is_direct: bool,
-    /// The part has no readable representation, so `place` contains the binary one too. On the wire, the length then has 64 bits.
+    /// True if this part has no human-readable form, so that the value itself contains the binary form too. On the wire, this flag is set
+    /// by writing the part's length in 64 bits.
     pub(crate) lacks_readable: bool,
 }
 
-/// A binary representation that has replaced a readable one in the copy of the value that is being decoded.
+/// Records where the decoder, in its copy of an encoded value, has replaced a part's human-readable form (such as an IP address as text)
+/// with the binary form that was sent with it.
 pub(crate) struct Substitution {
     pub(crate) place: Range<usize>,
-    /// The end of the readable representation in the message.
+    /// The offset at which the replaced human-readable form ends in the original encoded value.
     pub(crate) original_end: usize,
-    /// A type has called `is_human_readable` at this part, and so knows that it gets the binary representation.
+    /// True once a `Deserialize` impl has called `is_human_readable` at this position, and so knows that it gets the binary form.
     pub(crate) is_asked: Cell<bool>,
-    /// A visitor has read this part without asking for a type, as serde's buffer does.
+    /// True once this position has been read with `deserialize_any`, as serde does when it buffers a value for `flatten` or an untagged
+    /// enum.
     pub(crate) is_untyped: Cell<bool>,
 }
 
-/// What the sender knows about the alternatives.
+/// Tells the receiver how far the sender has verified the binary forms (for `is_human_readable() == false`) that a message carries in
+/// addition to the human-readable ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Status {
-    /// The sender has not decoded its own message to check it, and has listed an alternative for every part with two representations.
+    /// The sender has not test-decoded its message. It has attached the binary form of every part that serializes differently depending on
+    /// `is_human_readable`.
     Unchecked = 0,
-    /// The sender has checked that its own type needs all listed alternatives to arrive unchanged.
+    /// The sender has test-decoded its message, and its type round-trips only with all the binary (not human-readable) forms that are
+    /// attached.
     Needed = 1,
-    /// As `Needed`, and the sender's type reads all these parts through serde's buffer.
+    /// The sender's type round-trips only with all the attached binary forms, and reads all of them through the buffer that serde uses for
+    /// `flatten` and untagged enums.
     NeededInBuffer = 2,
-    /// Every reader must use all listed alternatives, whatever its type. See [`settle`](crate::settle).
+    /// The receiver must decode all the attached binary forms in place of the human-readable ones, whatever its type. See
+    /// [`settle`](crate::settle).
     Settled = 3,
 }
 
-/// A message that is split into its value, its table of shapes and its appendix.
+/// A message, split into its encoded value, its table of struct field names, and the binary forms of any parts that serialize differently
+/// depending on `is_human_readable`.
 #[derive(Debug)]
 pub(crate) struct Opened<'m> {
     pub(crate) value: &'m [u8],
-    /// The shapes, without the appendix.
+    /// The encoded table of the structs' field names, without the binary forms that may follow it.
     pub(crate) table: &'m [u8],
-    /// Sorted by their places in the value, which do not overlap.
+    /// The binary forms of the value's parts that also have a human-readable form. They are sorted by offset, and do not overlap.
     pub(crate) alternatives: Vec<Alternative<'m>>,
     pub(crate) status: Status,
 }
@@ -90,7 +107,8 @@ impl<'m> Opened<'m> {
         let status =
             *[Status::Unchecked, Status::Needed, Status::NeededInBuffer, Status::Settled].get(usize::from(status))?;
         let start = table.len().checked_sub(u32::from_be_bytes(length) as usize)?.checked_sub(HEAD_BYTES)?;
-        // Reject a table that also ends with `ff`: once its appendix is removed, the message would seem to have another appendix.
+        // A final `ff` byte signals an appendix. Reject a message whose table of field names still ends with `ff` once this appendix is cut
+        // off, because it would seem to have a second one.
         let (table, appendix) = Some(table.split_at(start)).filter(|(table, _)| table.last() != Some(&LAST_BYTE))?;
         let (mut entries, _) = appendix.strip_prefix(&HEAD)?.strip_prefix(&length)?.split_last_chunk::<6>()?;
         let mut alternatives = Vec::new();
@@ -109,8 +127,8 @@ impl<'m> Opened<'m> {
         Some(Self { value, table, alternatives, status })
     }
 
-    /// Returns a copy of the value in which the `chosen` binary representations replace the readable ones, and their positions in that
-    /// copy.
+    /// Returns a copy of the encoded value in which each part in `chosen` has its binary form instead of its human-readable form. It also
+    /// returns the positions of those parts in the copy.
     pub(crate) fn substituted(&self, chosen: &[Alternative<'_>]) -> (Vec<u8>, Vec<Substitution>) {
         let mut value = Vec::with_capacity(self.value.len());
         let mut places = Vec::with_capacity(chosen.len());
@@ -128,7 +146,8 @@ impl<'m> Opened<'m> {
     }
 }
 
-/// Appends an appendix, unless there is no alternative.
+/// Appends the message's last section, which has the binary forms of the parts that serialize differently depending on `is_human_readable`.
+/// It writes nothing if there is no such part.
 pub(crate) fn write<'a>(
     out: &mut Vec<u8>,
     alternatives: impl ExactSizeIterator<Item = Alternative<'a>>,
@@ -153,7 +172,7 @@ pub(crate) fn write<'a>(
     Ok(())
 }
 
-/// Writes the envelope of the finished message that begins at `out[start]`.
+/// Fills in the header of the finished message that begins at `out[start]`, with the lengths of its value and its table of field names.
 #[inline]
 pub(crate) fn seal(out: &mut [u8], start: usize, value_bytes: usize) -> Result<(), EncodeError> {
     let table_bytes = out.len() - start - ENVELOPE_BYTES - value_bytes;

@@ -1,9 +1,9 @@
-//! Compares a decoded value with the message that it came from, field by field.
+//! Checks whether decoding has lost or changed any data, by comparing the decoded value field by field with the message that it came from.
 //!
-//! The value is encoded again. Usually that gives the same bytes. They differ if a field has changed, but also if a
-//! `HashMap` has another order, or if the receiver's type has other fields. So each field is identified by its *path*:
-//! the hash of the names, keys and positions in tuples that lead to it. The elements of any other list share one path,
-//! because serde does not tell a `Vec` from a `HashSet`.
+//! For that, the decoded value is encoded again. Usually that gives the same bytes. They differ if a field has changed, but also if a
+//! `HashMap` has another order, or if the receiver's type has other fields. So each field is identified by its *path*: the hash of the
+//! names, keys and positions in tuples that lead to it. The elements of a list that is not a tuple share one path, because serde does not
+//! tell a `Vec` from a `HashSet`.
 use std::{
     collections::HashMap,
     hash::{DefaultHasher, Hash, Hasher},
@@ -21,28 +21,33 @@ use crate::{
     ser::{Reencode, Tuples},
 };
 
-/// The number of bytes of a name that a path's hash covers. Many records can share one long name, so hashing all of it would let a small
-/// message take much time.
+/// Only this many bytes of a field's name are hashed when two values are compared.
+///
+/// A message stores each name once for any number of structs, so hashing all of a long name would let a small message take much time.
 pub(crate) const HASHED_NAME_BYTES_MAX: usize = 256;
 
-/// Whether a part with a binary representation has the same binary representation in the decoded result.
+/// Whether a part of a message that was sent with a binary (not human-readable) form has survived decoding. It has if encoding the decoded
+/// value again gives the same binary form.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Arrival {
     Exact,
     Changed,
-    /// The result has no such field.
+    /// The decoded value has no field at the position that this part has in the message.
     Absent,
 }
 
 pub(crate) struct Comparison {
-    /// The result has the message's fields and no others, with the same readable representations.
+    /// True if the decoded value has exactly the message's fields, with the same content when serialized as human-readable.
     pub(crate) is_equal: bool,
-    /// Each field of the result has the value that it has in the message or in the baseline. Without a baseline, the result may also have
-    /// additional fields, or lack some.
+    /// True if each field of the decoded value equals that field in the message, or in the baseline (a reference decoding with only JSON's
+    /// data model).
+    ///
+    /// Without a baseline, the decoded value may also have additional fields, or lack some.
     pub(crate) is_consistent: bool,
-    /// One entry for each alternative of the message.
+    /// For each part that the message carries in a binary form too, whether that form has survived decoding.
     pub(crate) alternatives: Vec<Arrival>,
-    /// The ascending offsets of those `offered` byte strings, keys and marks that the result has at the same path.
+    /// The ascending offsets of the byte strings, map keys and `Some` markers that the caller has asked about, and that the decoded value
+    /// still has in the same field.
     pub(crate) confirmed: Vec<usize>,
 }
 
@@ -52,11 +57,13 @@ impl Comparison {
     }
 }
 
-/// Compares `result` with the message `sent`. Returns `None` if a value cannot be encoded, or the message is malformed.
+/// Compares the decoded value `result` with the message `sent`. Returns `None` if a value cannot be encoded, or the message is malformed.
 ///
-/// The `baseline` is what the same type reads from the message when it gets only what JSON has. It shows which differences the type itself
-/// causes. `offered` has the ascending offsets of the byte strings, keys and marks to look for in the result. Apart from that search, the
-/// comparison ignores marks.
+/// `baseline` is a reference: the same message decoded into the same type with only JSON's data model. It shows which differences the type
+/// itself causes.
+///
+/// `offered` has the ascending offsets of the message's byte strings, map keys and `Some` markers (which tell `Some(None)` from `None`) to
+/// look for in `result`. Apart from that search, the comparison ignores those markers.
 pub(crate) fn compare(
     sent: &Opened<'_>,
     result: &dyn Reencode,
@@ -82,7 +89,8 @@ pub(crate) fn compare(
     Some(index.comparison(baseline.is_some()))
 }
 
-/// Returns true if the encoded result `again` equals the message. It may have more alternatives, because a sender omits unneeded ones.
+/// Returns true if `again`, the re-encoding of a decoded value, equals the message `sent`. It may carry additional binary forms of its
+/// parts, because a sender omits unneeded ones.
 fn has_same_bytes(sent: &Opened<'_>, again: &Opened<'_>) -> bool {
     let mut found = again.alternatives.iter();
     (sent.value, sent.table) == (again.value, again.table)
@@ -96,36 +104,44 @@ enum Side {
     Baseline,
 }
 
-/// A step of a path.
+/// One component of the path from the root of a value to a nested field, such as a field name or a position in a tuple.
 #[derive(Hash)]
 enum Step<'m> {
     Name(&'m [u8], usize),
     Element(Option<usize>),
     Key,
-    /// A step to the value of a map whose key is not a string, and has this hash.
+    /// Leads to a map's value under a key that is not a string. The number is the hash of that key.
     Value(u64),
-    /// A step to a binary representation with this hash.
+    /// Leads to the binary (not human-readable) form of a field. The number is the hash of that form's content.
     Binary(u64),
 }
 
-/// The fields of the message, of the result and of the baseline, by path. Only the two decoded values add entries, so a peer cannot make
-/// the index large by sending fields that the type skips.
+/// Content hashes for comparing a message with its decoded value and an optional reference decoding, keyed by each field's path.
+///
+/// Only the two decoded values add entries, so a peer cannot make the index large by sending fields that the type skips.
 #[derive(Default)]
 struct Index {
-    /// For each path and each [`Side`], the sum of the hashes of the values there, or 0.
+    /// Maps the hash of a field's path to a checksum of its content in each of the three compared values (see [`Side`]). It is 0 where the
+    /// field is absent.
     fields: HashMap<u64, [u64; 3]>,
     has_dropped_field: bool,
-    /// For a path and a length, whether all such lists are tuples.
+    /// Maps a field's path and a list length to whether all lists of that length in that field are tuples, whose elements are compared by
+    /// position.
     is_tuple: HashMap<(u64, usize), bool>,
-    /// One path has had a tuple and then an ordinary list of the same length, as two variants of an enum can. The positions that were
-    /// recorded for the tuple are then invalid, and the index is built again.
+    /// True if the same field has held a tuple and then an ordinary list of the same length, as two variants of an enum can.
+    ///
+    /// The tuple's elements were wrongly indexed by position, so indexing must start again.
     has_mixed_lists: bool,
-    /// For each byte string, key, marked nil and binary representation, hashed with its path: its count in the result minus its count in
-    /// the message. A negative number means that the value has not arrived.
+    /// For each byte string, map key, `Some` around nil and binary form, hashed with its field's path: its count in the decoded value minus
+    /// its count in the message.
+    ///
+    /// A negative number means that decoding has lost it.
     surplus: HashMap<u64, isize>,
-    /// For each alternative of the message, its path and its key in `surplus`.
+    /// For each part that the message carries in a binary form too: the hash of its field's path, and the key under which `surplus` counts
+    /// it.
     alternatives: Vec<(u64, u64)>,
-    /// For each offered value, its offset and its key in `surplus`.
+    /// For each item of the message that the caller wants to find in the decoded value: its offset, and the key under which `surplus`
+    /// counts it.
     offered: Vec<(usize, u64)>,
 }
 
@@ -156,7 +172,7 @@ impl Index {
     }
 }
 
-/// Walks the message, the result or the baseline, and adds its fields to the index.
+/// Traverses one of the encoded values that are being compared, and records a hash of each of its fields in `index`.
 struct Walk<'a> {
     index: &'a mut Index,
     side: Side,
@@ -167,7 +183,7 @@ struct Walk<'a> {
 }
 
 impl Walk<'_> {
-    /// Adds the next value, and returns the hash of all that it contains.
+    /// Reads the next encoded value, and records the hashes of it and its nested fields in the comparison index. Returns their sum.
     fn value(&mut self, path: u64, depth: u16, is_key: bool) -> Option<u64> {
         let (offset, marker) = (self.offset(), *self.reader.rest.first().filter(|_| depth <= DEPTH_MAX)?);
         self.note_alternative(path);
@@ -202,7 +218,7 @@ impl Walk<'_> {
         Some(sum)
     }
 
-    /// Adds the elements of a packed list, and returns the sum of their hashes.
+    /// Records the hash of each element of a packed list (an array of fixed-width numbers) in the comparison index, and returns their sum.
     fn elements(&mut self, path: u64, list: Packed<'_>) -> u64 {
         let is_tuple = list.len() >= 2 && self.is_tuple(path, list.len(), m::PACKED);
         list.tails().enumerate().fold(0, |sum, (position, tail)| {
@@ -238,7 +254,8 @@ impl Walk<'_> {
         }
     }
 
-    /// Notes the alternative of the next value, if it has one.
+    /// If the next value was sent with a binary form in addition to its human-readable form, records that form's hash in the comparison
+    /// index.
     fn note_alternative(&mut self, path: u64) {
         let next = self.message.alternatives.get(self.alternatives_passed);
         let Some(alternative) = next.filter(|it| it.place.start == self.offset()) else { return };
@@ -269,13 +286,15 @@ pub(crate) fn hash(value: impl Hash) -> u64 {
     hasher.finish()
 }
 
-/// Returns a hash for each head of an encoded value.
+/// Returns one hash for each token of an encoded value, which is a scalar or the header of a list, map or struct.
 pub(crate) fn content_hashes(mut value: &[u8]) -> impl Iterator<Item = u64> {
     std::iter::from_fn(move || Head::read(&mut value).ok().map(content_hash))
 }
 
-/// Hashes a scalar, or the head of a container. The hash depends neither on the width of the encoding nor on the number of a shape. Records
-/// and maps hash alike, because `flatten` writes a struct as a map.
+/// Hashes a scalar, or the header of a container. The hash depends neither on the width of the encoding nor on a struct's index in the
+/// table of field names.
+///
+/// Structs and maps hash alike, because `flatten` writes a struct as a map.
 fn content_hash(head: Head<'_>) -> u64 {
     let kind = discriminant(&head);
     match head {

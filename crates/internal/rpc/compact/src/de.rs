@@ -1,7 +1,7 @@
-//! Decodes a message.
+//! The serde `Deserializer` for this crate's compact binary format.
 //!
-//! Where the receiver's type differs from the sender's, the result is what `serde_json` would give, or an error. So nil does not decode as
-//! zero or as an empty string, although it does in Consul's dialect.
+//! Where the receiver's type differs from the sender's, it converts the value as `serde_json` would, or fails. For example, nil does not
+//! decode as zero or as an empty string, although it does in the MessagePack codec for Consul's protocol.
 mod access; // the parts of lists, maps, records and enums
 mod budget; // the limit on the memory of a decoded value
 mod element; // the elements of a packed list
@@ -48,20 +48,24 @@ struct Decoder<'de> {
     reader: Reader<'de>,
     budget: Budget,
     depth: usize,
-    /// The length that `reader.rest` had at the latest key that is not a string. While the two are equal, that key is the next value.
+    /// The number of unread input bytes at the start of the latest map key that is not a string. While that many are still unread, the
+    /// decoder is positioned at that key.
     key_at: usize,
-    /// The input from the latest key on, if that key's entry is to be read twice. See [`KeyForm::Twice`].
+    /// The input from the latest map key on, if that key and its value are to be given to the visitor a second time. See
+    /// [`KeyForm::Twice`].
     repeat_from: Option<&'de [u8]>,
     hints: &'de Hints,
-    /// [`Hints::key_form`], except within an entry that is being repeated.
+    /// The form in which map keys that are not strings are given to a visitor. It equals [`Hints::key_form`], except while a map entry is
+    /// being read for the second time.
     key_form: KeyForm,
-    /// What this pass has observed. It is allocated on first use, because most messages have nothing to record.
+    /// What this decoding attempt has observed, from which the caller decides whether to decode the message again in another way. It is
+    /// allocated on first use, because most messages have nothing to record.
     seen: Option<Box<Seen>>,
     has_asked: Cell<bool>,
 }
 
 impl<'de> Decoder<'de> {
-    /// Returns a decoder that has not read the table yet.
+    /// Returns a decoder that has not yet parsed the message's table of struct field names.
     #[inline]
     fn new(input: Input<'de>, hints: &'de Hints) -> Self {
         Self {
@@ -87,21 +91,23 @@ impl<'de> Decoder<'de> {
         self.input.value.len() - self.reader.rest.len()
     }
 
-    /// Returns the binary representation that the next value is, or is a part of.
+    /// If the decoder is positioned in a part whose human-readable form was replaced with its binary form, returns the record of that
+    /// replacement.
     #[inline]
     fn binary_part(&self) -> Option<&'de Substitution> {
         let (binary, position) = (self.input.binary, self.position());
         binary.get(binary.partition_point(|it| it.place.end <= position)).filter(|it| it.place.contains(&position))
     }
 
-    /// Converts a position in the value that is being decoded, which may contain binary representations, to the offset in the original
-    /// message.
+    /// Converts a position in the decoder's copy of the value to the offset in the value as it was sent. They differ where parts of the
+    /// copy were replaced with binary forms of another length.
     fn offset_of(&self, position: usize) -> usize {
         let earlier = &self.input.binary[..self.input.binary.partition_point(|it| it.place.end <= position)];
         earlier.last().map_or(position, |it| position - it.place.end + it.original_end)
     }
 
-    /// Returns the message's offset of the value at `position`, if `offers` lists that offset. `None` as `offers` stands for all offsets.
+    /// Converts `position` in the decoder's copy of the value to the offset in the value as it was sent. Returns `None` if `offers`, a
+    /// sorted list of offsets, is given and lacks that offset.
     fn offered(&self, position: usize, offers: Option<&[usize]>) -> Option<usize> {
         Some(self.offset_of(position)).filter(|offset| offers.is_none_or(|offers| offers.binary_search(offset).is_ok()))
     }
@@ -152,7 +158,7 @@ impl<'de> Decoder<'de> {
         Some(*bytes)
     }
 
-    /// Reads the head of a plain list, if it is next.
+    /// If the next value is an ordinary list, and not a packed array of numbers, consumes its header and returns its number of elements.
     #[inline]
     fn list_length(&mut self) -> Option<usize> {
         let (count, rest) = match *self.reader.rest {
@@ -206,7 +212,7 @@ impl<'de> Decoder<'de> {
     }
 
     /// Visits `count` values as a list. `IS_OPEN` is true if the peer chooses the number of elements, as for a `Vec` and unlike for a
-    /// tuple. Only such elements count towards the budget.
+    /// tuple. Only such elements count towards the limit on decoded memory.
     #[inline]
     fn list<V: Visitor<'de>, const IS_OPEN: bool>(&mut self, count: usize, visitor: V) -> Result<V::Value> {
         self.within(|decoder| {
@@ -216,7 +222,7 @@ impl<'de> Decoder<'de> {
         })
     }
 
-    /// Visits a map or a record as a map.
+    /// Gives the visitor the entries of an encoded map, or the field names and values of an encoded struct, through `visit_map`.
     fn map<V: Visitor<'de>>(&mut self, head: Head<'de>, is_open: bool, visitor: V) -> Result<V::Value> {
         self.within(|decoder| {
             let mut entries = Entries::new(decoder, head, is_open)?;
@@ -225,7 +231,8 @@ impl<'de> Decoder<'de> {
         })
     }
 
-    /// Visits a map or a record for a type that has asked for a map or a struct.
+    /// Visits an encoded map or struct for a type that has asked for one. It rejects the special structs with which `serde_json` serializes
+    /// a `Number` or a `RawValue`.
     fn typed_map<V: Visitor<'de>>(&mut self, head: Head<'de>, is_open: bool, visitor: V) -> Result<V::Value> {
         if [PRECISE_NUMBER, RAW_JSON].iter().any(|field| self.reader.is_record_of(head, field)) {
             return Err(Error::custom("expected a map or a structure, found a `Number` or a `RawValue` of serde_json"));
@@ -247,8 +254,10 @@ impl<'de> Decoder<'de> {
         }
     }
 
-    /// Reads a struct from any value. This is the slow path of `deserialize_struct`, whose fast path handles a record that has exactly the
-    /// struct's fields and a shape number of one byte.
+    /// Reads a struct from a map, a list or an encoded struct with any fields. This is the slow path of `deserialize_struct`.
+    ///
+    /// The fast path handles an encoded struct that has exactly the expected fields, and whose index in the table of field names fits one
+    /// byte.
     #[inline(never)]
     fn other_struct<V: Visitor<'de>>(&mut self, fields: &'static [&'static str], visitor: V) -> Result<V::Value> {
         match self.reader.head()? {
@@ -483,7 +492,8 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
 
     #[inline]
     fn deserialize_newtype_struct<V: Visitor<'de>>(self, name: &'static str, visitor: V) -> Result<V::Value> {
-        // `serde_json::value::RawValue` writes itself as a struct, and asks for it under the name of a newtype.
+        // `serde_json::value::RawValue` serializes as a struct, but deserializes by calling this method with a special name, and then
+        // expects that struct as a map.
         if name == RAW_JSON {
             let head = self.reader.head()?;
             return self.map(head, true, visitor);
