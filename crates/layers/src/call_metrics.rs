@@ -140,7 +140,7 @@ pub struct MetricsByMethod<T = MethodMetrics> {
 }
 
 impl MetricsByMethod {
-    /// Creates the table of a server.
+    /// Creates an empty table of per-method metrics for a server, whose series have no `grpc.target` label.
     pub fn of_server() -> Self {
         Self { target: None, known: RwLock::default(), other: MethodMetrics::of_server(None) }
     }

@@ -20,10 +20,10 @@ use crate::{
     request_limits::{PERIOD_MAX, burst},
 };
 
-/// Maximum number of partly used rate-limit buckets.
+/// The maximum number of per-caller rate-limit buckets that are tracked. A bucket that has refilled completely can be dropped to make room.
 ///
-/// Beyond it, further callers share one read bucket and one write bucket in each shard of the table. A caller with an
-/// override always gets its own buckets.
+/// Beyond it, further callers share one read bucket and one write bucket in each shard of the table. A caller that is configured with its
+/// own rates always gets its own buckets.
 pub const CALLER_BUCKETS_MAX: usize = SHARDS * SHARD_BUCKETS_MAX;
 
 const SHARDS: usize = 16;
@@ -136,7 +136,8 @@ impl CallerLimits {
         if self.is_enabled() { self.take_at(caller, operation, self.epoch.elapsed()) } else { Ok(None) }
     }
 
-    /// Undoes [`take`](Self::take), for a call that will be counted again.
+    /// Refunds a call that [`take`](Self::take) has counted against its caller's rate limit. It is for a call that starts over, and
+    /// would otherwise count twice.
     pub fn give_back(&self, Charge(key): Charge) {
         if let Some(bucket) = self.shard(key).lock().buckets.get_mut(&key) {
             bucket.full_at = bucket.full_at.saturating_sub(bucket.period);
@@ -161,7 +162,8 @@ impl CallerLimits {
         let period = Duration::try_from_secs_f64(rate.recip()).unwrap_or(PERIOD_MAX).min(PERIOD_MAX);
         let mut key = self.hasher.hash_one((caller, operation));
         let mut shard = self.shard(key).lock();
-        // The shard is full, so use its shared overflow bucket for reads or for writes. Both keys map to this shard.
+        // The shard has no room for this caller, so use one of its two shared buckets. Their keys are the shard's index for reads, and that
+        // index plus `SHARDS` for writes, which both select this same shard.
         if own.is_none() && !shard.has_room_for(key, now) {
             key = key % SHARDS as u64 + if operation == Operation::Read { 0 } else { SHARDS as u64 };
         }

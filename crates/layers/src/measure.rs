@@ -44,9 +44,10 @@ pub(crate) struct MeasureLayer {
 }
 
 impl MeasureLayer {
-    /// Creates a layer for a table of `methods` methods, so every `method_index` must be below that number. Metrics go
-    /// to the recorder that is installed now, and the slowest calls to `slow`. `role` is used only to ask whether this
-    /// server is the leader.
+    /// Creates the metrics layer for a server that has `methods` RPC methods, so every `method_index` must be below that number.
+    ///
+    /// Metrics go to the recorder that is installed now, and the slowest calls to `slow`. The rate limits in `role` are not applied here:
+    /// they only report whether this server is the Raft leader, for the label `leader`.
     pub(crate) fn new(methods: usize, rpc_type: RpcType, slow: Arc<SlowCalls>, role: Arc<RequestLimits>) -> Self {
         let requests = match rpc_type {
             RpcType::NetRpc => metrics::counter!(metric::RPC_REQUEST.name),
@@ -145,8 +146,8 @@ impl Sample {
         self.handles.record(self.index, self.method, self.since.elapsed(), ok);
     }
 
-    /// As [`record`](Self::record), and also offers the call to the list of slow calls. It is for a call that was
-    /// complete when its handler returned.
+    /// Records the duration and result of a call that was complete when its handler returned. It also adds the call to the list of the
+    /// slowest calls, if it is slow enough.
     fn record_and_note(self, peer: SocketAddr, ok: bool) {
         let took = self.since.elapsed();
         self.handles.slow.note(self.method, peer, self.since, took, !ok);

@@ -79,7 +79,7 @@ impl Default for RequestRates {
     }
 }
 
-/// Rate that a call has exceeded, and the mode.
+/// The server-wide rate limit (reads or writes) that a call has exceeded, and whether that limit is enforced or only logged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Exceeded {
     pub(crate) operation: Operation,
@@ -200,7 +200,7 @@ pub trait RequestLimitsExt {
 impl<C: Clock + Clone> RequestLimitsExt for RequestLimits<C> {
     fn give_back(&self, operation: Operation) {
         if let Some(Bucket::Counted { returned, burst, .. }) = self.now.load().of(operation) {
-            // The update fails if a whole burst has been refunded already. This refund is then dropped.
+            // `returned` counts the unused refunds, and is capped at the rate limit's burst size. At that cap, this refund is dropped.
             let _ = returned.try_update(Relaxed, Relaxed, |calls| (calls < burst.get()).then(|| calls + 1));
         }
     }

@@ -52,8 +52,9 @@ impl RequestMemory {
     pub const DEFAULT_BYTES_MAX: usize = 512 * 1024 * 1024;
     /// Bytes that a connection may hold even while the server is full, so that small calls are served.
     pub const CONNECTION_ALLOWANCE_BYTES: usize = 256 * 1024;
-    /// Bytes by which a message must grow to count as making progress. Every window is larger than this, so a smaller
-    /// message never needs a reservation.
+    /// The bytes of an incomplete request message that must arrive to reset its stall detection.
+    ///
+    /// Every flow-control window is larger than this, so a smaller message never has to wait for the server to reserve memory for it.
     pub const PROGRESS_BYTES: usize = 16 * 1024;
     /// The error for a request whose sender makes no progress.
     pub const STALLED: &str = "the request has stalled while the server is short of memory (`request_memory_max`)";
@@ -92,7 +93,7 @@ impl RequestMemory {
         self.charged.load(Relaxed)
     }
 
-    /// Returns true if at least half of the limit is charged. Senders of large messages are then slowed down.
+    /// Returns true if the request bytes in memory have reached half of the limit. Senders of large messages are then slowed down.
     pub fn is_tight(&self) -> bool {
         self.charged() >= self.bytes_max / 2
     }
@@ -120,7 +121,8 @@ impl fmt::Debug for RequestMemory {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MemoryRefusal {
-    /// The server is at its limit, and the call's connection [exceeds its allowance](ConnectionMemory::refuses_calls).
+    /// The server's request memory has reached its limit, and the call's connection holds more than the
+    /// [256 KiB that are always allowed](ConnectionMemory::refuses_calls).
     Full,
     /// The sender has stalled within a message while memory was tight.
     Stalled,
@@ -170,12 +172,13 @@ impl ConnectionMemory {
         charge
     }
 
-    /// Returns the sum of the connection's charges.
+    /// Returns the request bytes that this connection and its calls currently hold in memory.
     pub fn charged(&self) -> usize {
         self.0.charged.load(Relaxed)
     }
 
-    /// Returns true if the server is full, and the connection holds more than its [allowance](RequestMemory::CONNECTION_ALLOWANCE_BYTES).
+    /// Returns true if new calls must be refused: the server's request memory has reached its limit, and this connection holds more than
+    /// [256 KiB](RequestMemory::CONNECTION_ALLOWANCE_BYTES) of it.
     #[inline]
     pub fn refuses_calls(&self) -> bool {
         self.charged() > RequestMemory::CONNECTION_ALLOWANCE_BYTES && self.server().is_full()
@@ -190,7 +193,7 @@ pub struct MemoryCharge {
 }
 
 impl MemoryCharge {
-    /// Returns the account that is charged.
+    /// Returns the memory account of the connection towards which these bytes count.
     pub fn connection(&self) -> &ConnectionMemory {
         &self.connection
     }

@@ -14,8 +14,8 @@ pub const SLOW_CALLS_MAX: usize = 64;
 /// The time for which a finished call stays in the list of the slowest calls, unless slower calls displace it.
 pub const SLOW_CALLS_WINDOW: Duration = Duration::from_secs(5 * 60);
 
-/// Interval at which to call [`SlowCalls::remove_expired`]. Until that call, expired entries keep the threshold high,
-/// so a slow call may be missed for this long.
+/// The interval at which to call [`SlowCalls::remove_expired`]. Until that call, a new slow call must be slower than the expired entries to
+/// enter a full list, so it may be missed.
 pub const SLOW_CALLS_CLEANUP_INTERVAL: Duration = Duration::from_secs(5);
 
 /// One slow call. It holds no data from the request, so it is safe to show.
@@ -29,8 +29,7 @@ pub struct SlowCall {
     pub took: Duration,
     /// The time at which the call got its response or, for a blocking query, began to wait for a change.
     pub ended: Instant,
-    /// True if the call's response was an error. It is false for a call that was listed when it began to wait as a
-    /// blocking query.
+    /// True if the call's response was an error. It is always false for a blocking query, which is recorded when it begins to wait.
     pub errored: bool,
 }
 
@@ -41,7 +40,7 @@ pub struct SlowCall {
 pub struct SlowCalls {
     /// Threshold: calls that took no longer than this are not kept.
     threshold_ns: AtomicU64,
-    /// The listed calls, sorted with the slowest first.
+    /// The slowest recent calls, sorted with the slowest first.
     kept: Mutex<Vec<SlowCall>>,
 }
 
@@ -80,7 +79,8 @@ impl SlowCalls {
         self.kept.lock().clone()
     }
 
-    /// Sets the threshold. Must be called with `kept` locked.
+    /// Updates the duration that a call must exceed to enter the list: the fastest entry's if the list is full, or else zero. Must be
+    /// called with `kept` locked.
     fn set_threshold(&self, kept: &[SlowCall]) {
         self.threshold_ns.store(kept.get(SLOW_CALLS_MAX - 1).map_or(0, |fastest| nanos(fastest.took)), Relaxed);
     }

@@ -28,7 +28,8 @@ pub fn stack<S>(
     StackLayer::new(methods, rpc_type, slow, limits).layer(handler)
 }
 
-/// The layers of [`stack`] as one layer, for handlers that share their metrics, such as one handler for each connection.
+/// The panic, metrics, rate limit and deadline layers as one tower layer. All handlers that it wraps, such as one for each connection,
+/// share their metrics.
 #[derive(Clone)]
 pub struct StackLayer {
     measure: MeasureLayer,
@@ -36,7 +37,7 @@ pub struct StackLayer {
 }
 
 impl StackLayer {
-    /// Takes the arguments of [`stack`].
+    /// Creates the layers for a server with `methods` RPC methods. The slowest calls are kept in `slow`, and calls count against `limits`.
     pub fn new(methods: usize, rpc_type: RpcType, slow: Arc<SlowCalls>, limits: Arc<RequestLimits>) -> Self {
         Self {
             limits: LimitsLayer::new(methods, rpc_type, Arc::clone(&limits)),

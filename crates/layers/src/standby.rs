@@ -1,4 +1,6 @@
-//! Keeps a runtime's connections running while a handler computes or blocks. `proconsul_budget::standby` has the mechanism.
+//! Keeps connections from stalling while a handler computes or blocks on a tokio worker thread.
+//!
+//! A watchdog thread, implemented in `proconsul_budget::standby`, wakes an idle worker to poll the sockets in the meantime.
 use std::{
     pin::Pin,
     task::{Context, Poll},
@@ -13,7 +15,8 @@ use proconsul_types::internal::metric;
 pub struct Standby(PollFlag);
 
 impl Standby {
-    /// Starts the process's standby thread, which keeps connections running while a handler blocks a worker thread.
+    /// Starts the process's watchdog thread. When a handler blocks a tokio worker, that thread gets another worker to serve the
+    /// connections.
     ///
     /// It does nothing if that thread runs already, or if the current runtime has only one worker.
     pub fn start_thread() {
@@ -25,7 +28,9 @@ impl Standby {
         }
     }
 
-    /// Wraps the future of a task that runs the user's code, so that an idle worker thread is woken if a poll blocks.
+    /// Wraps the future of a task that runs the user's code. If a poll of it blocks, a watchdog thread wakes an idle tokio worker, so that
+    /// sockets are still polled.
+    ///
     /// That usually costs one atomic load for each poll.
     #[inline]
     pub fn around<F: Future>(&self, call: F) -> impl Future<Output = F::Output> + use<F> {

@@ -16,7 +16,8 @@ const HEIGHT_MIN: f64 = 10.0e-6;
 #[derive(Clone, Debug, Default, PartialEq)]
 #[cfg_attr(feature = "wire", derive(proconsul_msgpack::Wire))]
 pub struct Coordinate {
-    /// Position in the Euclidean part of the space.
+    /// The member's position in Vivaldi's Euclidean space, in seconds. The distance between two positions is the basis of their round-trip
+    /// estimate.
     pub vec: Vec<f64>,
     /// The estimated error of this coordinate, from 0 for full confidence to 1.5 for an unknown position.
     pub error: f64,

@@ -49,11 +49,11 @@ pub(crate) struct ChainSplit {
     pub(crate) weight: u32,
     /// The branch's primary target, followed by its failover targets in order. Targets in peered clusters are omitted.
     pub(crate) targets: Vec<Target>,
-    /// The name of the peered cluster, if the branch's primary target is in one.
+    /// The name of the peered cluster, if this branch of the traffic split sends its calls to one before any failover.
     pub(crate) peer: Option<String>,
     pub(crate) headers: Option<Arc<SplitHeaders>>,
-    /// The route destination that this branch belongs to, with the route table. It is `None` if the discovery chain has neither routes nor
-    /// a request timeout.
+    /// The service's route table, and the number of the route destination whose calls this branch of a traffic split shares. It is `None`
+    /// if the service has neither routes nor a request timeout.
     pub(crate) group: Option<SplitGroup>,
 }
 
@@ -83,8 +83,8 @@ impl Chain {
             let name = extension["Name"].as_str()?;
             let decides = match name {
                 "builtin/wasm" => is_inbound("ListenerType"),
-                // Every inbound Lua script counts. A script may load other files, so its text does not show whether it can reject a
-                // request.
+                // Assume that any inbound Lua script can deny calls. A script may load other files, so its text does not show whether it
+                // can.
                 "builtin/lua" => is_inbound("Listener"),
                 _ => is_inbound_callout(name.as_bytes(), "connect-proxy", argument),
             };
@@ -107,8 +107,8 @@ impl Chain {
                 break;
             }
         }
-        // As in a sidecar proxy, the `service-resolver`'s request timeout applies only if the chain starts at that resolver, and not at a
-        // router or a splitter.
+        // As in a sidecar proxy, the `service-resolver`'s request timeout applies only if the service has no `service-router` or
+        // `service-splitter` in front of that resolver.
         let fallback = match (routes.last(), duration(&start["Resolver"]["RequestTimeout"])) {
             (Some(last), _) => Arc::clone(&last.destination),
             (None, None) => return self.splits_at(start),
@@ -147,7 +147,7 @@ impl Chain {
         items(&start["Splits"]).filter(|split| weight_of(split) > 0).map(read).collect()
     }
 
-    /// Returns a branch with a weight of 100%, whose targets are the primary and failover targets of the resolver node `node`.
+    /// Converts a resolver node of the discovery chain to a traffic split that sends 100% of the calls to its primary and failover targets.
     fn split_at(&self, node: &Value) -> Result<ChainSplit, Error> {
         let resolver = &node["Resolver"];
         let ids = [&resolver["Target"]].into_iter().chain(items(&resolver["Failover"]["Targets"]));

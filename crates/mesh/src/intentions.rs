@@ -105,8 +105,8 @@ impl Intentions {
         let mut rejected_since = None;
         let mut latest = lists.changed().await;
         loop {
-            // `apply` never returns, and is cancelled as soon as a newer list of intentions arrives. So a slow request to the agent inside
-            // it cannot delay a new denial.
+            // `apply` installs the new intentions first, then queries the agent, and stays pending until a newer list cancels it. So a slow
+            // query cannot delay the enforcement of a newer intention that denies a caller.
             latest = tokio::select! {
                 biased;
                 never = self.apply(&agent, latest, &mut rejected_since) => match never {},
@@ -274,8 +274,8 @@ fn allows_by_default(reply: &Reply) -> Result<bool, Error> {
         // In Consul Enterprise, an intention for all namespaces can match even the made-up caller. The default is then unknown, so assume
         // "deny".
         _ if reason.starts_with("Matched") => false,
-        // Do not trust `authorized` here. Consul takes it from the token's ACL authorizer, which allows everything during an outage under
-        // `down_policy = "allow"`. A response header has the configured default.
+        // For any other reason, ignore the agent's verdict. Consul takes it from the token's ACL authorizer, which allows everything during
+        // an outage under `down_policy = "allow"`. Use the configured default from a response header instead.
         _ => reply.acls_allow_by_default.unwrap_or(false),
     })
 }

@@ -138,8 +138,8 @@ impl tower_service::Service<Uri> for Mesh {
                 |error: io::Error| Error::Unreachable { service: service.to_owned(), cause: error.to_string() };
             let mut stream = stream.for_http().map_err(unusable)?;
             let endpoint = stream.endpoint.clone();
-            // Test the endpoint only after the routing has changed, and not at once. The load balancer may have picked a failover target on
-            // purpose, because the targets that the catalog prefers are unreachable.
+            // Retire the connection once its instance should get no new connections, but test that only after a routing change. The load
+            // balancer may have picked a failover instance on purpose, because the primary ones are listed as healthy but unreachable.
             let departure =
                 async move { while routing.changed().await.is_ok() && routing.borrow().chooses(&endpoint) {} };
             stream.io.inner_mut().pooled = Some(PooledConnection::new(departure.boxed()));
@@ -179,10 +179,10 @@ impl MeshStream {
     }
 }
 
-/// The TLS stream as hyper's I/O traits see it, which may include an injected end of stream or GOAWAY frame that retires a pooled
-/// connection.
+/// The TLS stream as hyper reads and writes it. To make an HTTP client drop this connection from its pool, a read may return an end of
+/// stream or a GOAWAY frame that the server has not sent.
 ///
-/// The tokio I/O traits of `MeshStream` bypass this, and use `tls` directly.
+/// The tokio I/O traits of `MeshStream` use `tls` directly, so they see only what the server has sent.
 struct Transport {
     tls: TlsStream<TcpStream>,
     /// The state for retiring this connection from an HTTP client's pool. It is `None` unless the stream was opened by `Mesh` acting as a

@@ -1,8 +1,9 @@
-//! Values in serde's buffer.
+//! Lets this crate's types decode correctly when serde has buffered their values in memory.
 //!
-//! Serde buffers the content of flattened fields, and of enums with an inner tag or none, before it knows their types. The buffer calls
-//! itself human-readable whatever the format, and ignores the newtype names by which this crate's types ask for a raw value. It does
-//! keep the format's error type, so those types recognize the buffer by that type, and read their binary form from it.
+//! Serde buffers the content of flattened fields, and of internally tagged or untagged enums, before it knows their types. The buffer's
+//! `is_human_readable` returns true whatever the format, and it ignores the special names that this crate's types pass to
+//! `deserialize_newtype_struct` to get raw bytes. But its `Error` type is still the format's. So those types recognize the buffer by its
+//! `Error` type, and read their binary form from it.
 
 use std::any::type_name;
 use std::fmt;
@@ -14,13 +15,13 @@ use serde::ser::Serializer;
 use crate::de::leniency::WIRE_STRUCT;
 use crate::error::{DecodeError, EncodeError};
 
-/// Returns true if `from` is serde's buffer, filled by this crate's decoder.
+/// Returns true if `from` replays msgpack values that serde has buffered in memory, as it does for flattened fields and untagged enums.
 #[inline]
 pub(crate) fn is_buffered<'de, D: Deserializer<'de>>(from: &D) -> bool {
     from.is_human_readable() && has_our_error::<D>()
 }
 
-/// Returns true if `D` is this crate's decoder, or serde's buffer in front of that decoder.
+/// Returns true if `D` is this crate's decoder, or replays values that serde has buffered from it, as for a flattened field.
 #[inline]
 fn has_our_error<'de, D: Deserializer<'de>>() -> bool {
     type_name::<D::Error>() == type_name::<DecodeError>()
@@ -32,13 +33,14 @@ pub(crate) fn reads_text<'de, D: Deserializer<'de>>(from: &D) -> bool {
     from.is_human_readable() && !is_buffered(from)
 }
 
-/// Returns true if `to` is a human-readable format. Serde also buffers what it writes of a flattened enum's variant.
+/// Returns true if `to` writes a human-readable format. The serializer in which serde buffers a flattened enum's variant always claims to,
+/// so it does not count if its output goes to msgpack.
 #[inline]
 pub(crate) fn writes_text<S: Serializer>(to: &S) -> bool {
     to.is_human_readable() && !(is_buffer::<S>() && type_name::<S::Error>() == type_name::<EncodeError>())
 }
 
-/// Returns true for the types of serde's buffer: its content, and the serializer that makes it.
+/// Returns true if `T` is one of the private types with which serde buffers values in memory, as for flattened fields and untagged enums.
 #[inline]
 pub(crate) fn is_buffer<T>() -> bool {
     let name = type_name::<T>();
@@ -83,11 +85,13 @@ pub(crate) fn deserialize_struct<'de, D: Deserializer<'de>, V: Visitor<'de, Valu
     fields: &'static [&'static str],
     visitor: V,
 ) -> Result<(), D::Error> {
-    // Accept nil only from the buffer's own deserializer. A flattened structure is read from its parent's fields, so it cannot be nil.
+    // If serde replays a buffered value (as for an untagged enum), nil must be handled here. That does not apply to a flattened structure,
+    // which is read from its parent's fields and so cannot be nil.
     if is_buffered(&from) && is_buffer::<D>() {
         return from.deserialize_option(UnlessNil(Struct { name, fields, visitor }));
     }
-    // Other formats may compare or print the name, so only this crate's decoder gets the reserved one.
+    // `WIRE_STRUCT` in place of the structure's name tells this crate's decoder to apply Go's lenient rules. Other formats may compare or
+    // print the name, so they get the real one.
     from.deserialize_struct(if has_our_error::<D>() { WIRE_STRUCT } else { name }, fields, visitor)
 }
 

@@ -74,7 +74,7 @@ impl Serialize for Unmarked<'_, [u8]> {
     }
 }
 
-/// Reads a byte string, sharing or borrowing it where the type can.
+/// Deserializes a byte string into `T`. A `&[u8]` or `Cow` borrows from the input, and a `Bytes` shares the input's buffer if possible.
 #[derive(Debug)]
 pub struct ReadBytes<T>(pub T);
 

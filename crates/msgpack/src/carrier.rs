@@ -13,7 +13,8 @@ use crate::rest::{Further, Rest, write_fields};
 use crate::shape::Shaped;
 use crate::{GoStr, UnknownFields};
 
-/// Newtype name that requests a structure, followed by its bytes if it has unknown fields at any depth.
+/// A special name for `deserialize_newtype_struct`. It makes this crate's decoder yield a structure and then, if that has unknown fields at
+/// any depth, its encoded bytes.
 pub(crate) const CARRIER: &str = "proconsul_msgpack::Carrier";
 
 /// A structure with a field marked `#[wire(carrier)]`: a [`GoStr`] to which the structure's unknown fields are attached.
@@ -37,10 +38,10 @@ pub(crate) const CARRIER: &str = "proconsul_msgpack::Carrier";
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 pub trait Carrier: Serialize + Shaped + Sized {
-    /// Returns the string that the unknown fields are attached to.
+    /// Returns the structure's string field marked `#[wire(carrier)]`, which stores the structure's unknown msgpack fields beside its text.
     fn carrier(&self) -> &GoStr;
 
-    /// Returns that string, to change it.
+    /// Returns a mutable reference to the string field marked `#[wire(carrier)]`, which also stores the structure's unknown fields.
     fn carrier_mut(&mut self) -> &mut GoStr;
 
     /// Returns false if neither the structure nor any value within it had unknown fields when it was decoded, and none were set since.
@@ -69,15 +70,17 @@ pub trait Carrier: Serialize + Shaped + Sized {
     }
 }
 
-/// Returns true if two structures have the same unknown fields, at every depth. They are encoded only if either structure has unknown
-/// fields.
+/// Returns true if two structures have the same unknown fields, at every depth. The comparison encodes both structures, unless neither has
+/// any unknown fields.
 #[inline]
 pub fn same_unknown_fields<T: Carrier>(one: &T, other: &T) -> bool {
     !(one.may_have_unknown_fields() || other.may_have_unknown_fields())
         || UnknownFields::within(one) == UnknownFields::within(other)
 }
 
-/// Writes a structure with the unknown fields of its carrier, and with its `rest` if it has one.
+/// Serializes a structure together with the unknown fields that were kept when it was decoded.
+///
+/// They are stored in its `#[wire(carrier)]` string, and in `rest` if the structure has a `#[wire(rest)]` field.
 ///
 /// # Errors
 /// An error of a field's value or of `serializer`.
@@ -89,26 +92,27 @@ pub fn write_carrier<T: Carrier + Fields, S: Serializer>(
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
     let unknown = value.unknown_fields();
-    // The carrier may have been moved here from a structure of another type. Skip its unknown fields that this type knows, so that no key
-    // is written twice.
+    // The string that stores the unknown fields may have been moved here from a structure of another type. Skip the fields that this type
+    // knows, so that no key is written twice.
     let is_left_out = |key: &[u8]| T::field_number(key).is_some();
     write_fields(value, Further { rest: rest.unwrap_or(&unknown.own), is_left_out, inner: unknown }, serializer)
 }
 
-/// The derive's reader of a structure's known fields.
+/// Deserializes only the known fields of a structure that also preserves unknown fields. `#[derive(Wire)]` implements it.
 pub trait ReadKnown<'de>: Carrier {
-    /// True if the structure has a `rest`, which takes the unknown fields of the structure itself.
+    /// True if the structure has a `#[wire(rest)]` field. That field then stores its top-level unknown fields, and the `#[wire(carrier)]`
+    /// string stores only nested ones.
     const HAS_REST: bool;
 
-    /// Reads into a structure that has its default value, without attaching anything.
+    /// Deserializes into `place`, which must have its default value. It does not store unknown fields in the `#[wire(carrier)]` string.
     ///
     /// # Errors
     /// An error of a field's type or of the format.
     fn read_known<D: Deserializer<'de>>(deserializer: D, place: &mut Self) -> Result<(), D::Error>;
 }
 
-/// Reads into a structure that has its default value, and attaches its unknown fields to its carrier. Other formats than this crate's
-/// drop them.
+/// Deserializes into `place`, which must have its default value, and stores the unknown fields in its `#[wire(carrier)]` string. Formats
+/// other than this crate's drop them.
 ///
 /// # Errors
 /// An error of a field's type or of the format.
@@ -156,8 +160,9 @@ impl<'de, T: ReadKnown<'de>> Visitor<'de> for Known<'_, T> {
     }
 }
 
-/// Collects the unknown fields from the structure's encoded `bytes`, and attaches them to its carrier. An empty set is attached if inner
-/// structures have kept all of them, so that `may_have_unknown_fields` still returns true.
+/// Collects the unknown fields from the structure's encoded `bytes`, and stores them in its `#[wire(carrier)]` string.
+///
+/// An empty set is stored if inner structures have kept all of them, so that `may_have_unknown_fields` still returns true.
 #[cold]
 fn attach<'de, T: ReadKnown<'de>>(structure: &mut T, bytes: &[u8]) {
     let mut fields = UnknownFields::left_to(T::shape(), bytes);

@@ -1,4 +1,4 @@
-//! Decodes bytes to values: the dialect's decoder rules as a serde deserializer.
+//! A serde deserializer for MessagePack that follows the rules of the Go codec that Consul uses.
 
 mod ext_or_text; // extensions, and text that is not UTF-8
 mod items; // elements of lists and maps
@@ -35,10 +35,10 @@ pub const EXPANSION_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// field with its name, so that its structures take two or three times their encoded size.
 pub const EXPANSION_FREE: usize = 16;
 
-/// Newtype name that requests the bytes of one raw value, as Go passes them to types with a binary form.
+/// A special name for `deserialize_newtype_struct` that yields a string's bytes unchecked, as Go passes them to `UnmarshalBinary`.
 pub const RAW_VALUE: &str = "proconsul_msgpack::RawValue";
 
-/// As [`RAW_VALUE`], and also accepts the content of the extension for timestamps.
+/// A special name for `deserialize_newtype_struct` that yields a time's bytes, from a string or from msgpack's timestamp extension.
 pub(crate) const TIME: &str = "proconsul_msgpack::Time";
 
 /// Decodes the one value in `bytes`.
@@ -86,7 +86,7 @@ impl<'de> Decoder<'de> {
         }
     }
 
-    /// Creates a decoder for bytes that a field of a `Wire` structure holds.
+    /// Creates a lenient decoder (invalid UTF-8 is replaced), for msgpack nested in a field of a `#[derive(Wire)]` type.
     pub(crate) fn in_wire_struct(bytes: &'de [u8]) -> Self {
         let mut decoder = Self::new(bytes);
         decoder.de.is_in_wire_struct = true;
@@ -153,10 +153,10 @@ impl<'de> Decoder<'de> {
     }
 }
 
-/// Newtype name with which [`crate::Value`] requests any value, with the exact bytes of its strings.
+/// A special name for `deserialize_newtype_struct` with which [`crate::Value`] reads any value, and keeps invalid UTF-8 intact.
 pub(crate) const ANY_VALUE: &str = "proconsul_msgpack::Value";
 
-/// As [`ANY_VALUE`], for a key of a map.
+/// A special name for `deserialize_newtype_struct` with which [`crate::Value`] reads a map key, and keeps invalid UTF-8 intact.
 pub(crate) const ANY_KEY: &str = "proconsul_msgpack::Key";
 
 /// The serde deserializer. It is private, so that every value goes through [`Decoder`], which rewinds after an error.
@@ -168,17 +168,17 @@ pub(crate) struct Deserializer<'de> {
     expansion: usize,
     /// The number of unknown fields so far whose value is neither nil nor the empty string.
     unknown: usize,
-    /// Position after the last key of a structure that does not use this crate's derive.
+    /// The offset after the last key of a plain serde struct. An unknown value that starts there may hold maps with non-string keys.
     serde_key_end: usize,
-    /// True if the innermost open structure derives `Wire`.
+    /// True if the innermost structure being decoded derives `Wire`, so that Go's lenient rules for UTF-8 and integer overflow apply.
     is_in_wire_struct: bool,
-    /// See [`Decoder::failed_at`].
+    /// The input offset of the innermost element or field that has failed to decode, or 0.
     failed_at: usize,
 }
 
 impl<'de> Deserializer<'de> {
-    /// Reads the descriptor byte of a scalar; `None` for nil, which means the zero value. At the top level, nil is an error for a
-    /// number or bool: there Go reads into the variable without checking for nil.
+    /// Reads the first byte of a number or bool, which gives its msgpack type. Returns `None` for nil, which means zero. A top-level
+    /// nil is returned like any byte, so that the caller rejects it as Go does.
     #[inline(always)]
     fn scalar(&mut self) -> Result<Option<u8>> {
         let byte = self.r.byte()?;
@@ -329,7 +329,7 @@ impl<'de> Deserializer<'de> {
             Kind::Nil => visitor.visit_unit(),
             Kind::Bool => visitor.visit_bool(byte == m::TRUE),
             Kind::Int => match (self.r.int(byte, 64)?, text) {
-                // As in other formats, a visitor of unsigned integers need not accept signed ones.
+                // Pass a non-negative integer as unsigned even if it is encoded as signed: some visitors accept nothing else.
                 (value @ 0.., Text::OrBytes) => visitors::visit_non_negative(value.unsigned_abs(), visitor),
                 (value, _) => visitor.visit_i64(value),
             },
@@ -477,7 +477,7 @@ impl<'de> de::Deserializer<'de> for &mut Deserializer<'de> {
                 byte if name == TIME && self.r.is_timestamp(byte) => visitor.visit_borrowed_bytes(self.r.ext(byte)?.1),
                 byte => visitor.visit_borrowed_bytes(self.r.bytes(byte)?),
             },
-            // Consul decodes an untyped map as `map[string]interface{}`, so its structures must hold no other key.
+            // In Consul's structures every map key is read as a string, as Consul decodes untyped maps as `map[string]interface{}`.
             ANY_KEY if kind(self.r.peek()?) == Some(Kind::Raw) || self.is_lenient() => {
                 visitor.visit_enum(ExtOrText::Text(self.string()?))
             }
@@ -589,11 +589,11 @@ impl<'de> Visitor<'de> for NoFields {
     }
 }
 
-/// Treatment of an untyped string that is not UTF-8.
+/// How a string that is not UTF-8 is passed to a visitor that has asked for a value of any type.
 #[derive(Clone, Copy)]
 enum Text {
-    /// Passes the bytes as a byte string, for any visitor.
+    /// Passes invalid UTF-8 to the visitor as a byte string, which is part of serde's ordinary data model.
     OrBytes,
-    /// Passes the bytes as [`ExtOrText::Text`].
+    /// Passes invalid UTF-8 as the enum variant [`ExtOrText::Text`], so that `Value` can tell it from a byte string.
     Exact,
 }

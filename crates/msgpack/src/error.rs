@@ -75,7 +75,7 @@ pub enum DecodeError {
     /// The byte begins no value, where a structure or a list is wanted.
     #[error("{0:#04x} begins no value, a structure or list was wanted")]
     NoKind(u8),
-    /// The byte begins no value, where any value is accepted.
+    /// A value of any type was wanted, but this byte is not a valid first byte of a MessagePack value.
     #[error("{0:#04x} begins no value")]
     NoValue(u8),
     /// The number does not fit the wanted width.
@@ -93,9 +93,9 @@ pub enum DecodeError {
     /// The list has more elements than the fixed array.
     #[error("{claimed} elements for an array of {len}")]
     ArrayFull {
-        /// Elements of the array.
+        /// The length of the fixed-size array or tuple that is being decoded.
         len: u64,
-        /// Elements of the list.
+        /// The number of elements that the list in the input declares.
         claimed: u64,
     },
     /// The bytes are no valid time.
@@ -113,7 +113,7 @@ pub enum DecodeError {
     /// Error of a `Deserialize` implementation.
     #[error("{0}")]
     Custom(Box<str>),
-    /// The request would take more than [`crate::REQUEST_MEMORY_BYTES_MAX`] of memory.
+    /// The request would take more memory than its limit, which is [`crate::REQUEST_MEMORY_BYTES_MAX`] by default.
     #[error("the request has too many elements (REQUEST_MEMORY_BYTES_MAX): split it into smaller requests")]
     TooLarge,
     /// The string is not UTF-8, where text is wanted. A Go string may hold any bytes.
@@ -158,7 +158,7 @@ impl serde::de::Error for DecodeError {
         Self::Custom(msg.to_string().into())
     }
 
-    // Serde's visitors report these two for a value that was buffered, as under `flatten`.
+    // Serde's visitors call `invalid_type` or `invalid_value` when they reject a value that serde has buffered, as under `flatten`.
 
     fn invalid_type(found: Unexpected<'_>, expected: &dyn Expected) -> Self {
         Self::refused("type", found, expected)

@@ -12,7 +12,7 @@ use crate::buffered::{self, UnlessNil, is_buffered};
 /// Largest number of fields of a structure, embedded ones included. Consul's largest has below 100.
 pub(crate) const FIELDS_MAX: usize = 256;
 
-/// Keys in declaration order, built up in constants.
+/// The msgpack keys of a structure's fields, in declaration order. The derive's code builds the list at compile time.
 #[derive(Clone, Copy, Debug)]
 pub struct Keys {
     names: [&'static str; FIELDS_MAX],
@@ -62,7 +62,7 @@ impl Keys {
     }
 }
 
-/// Field numbers in the order of their keys' bytes.
+/// A structure's field numbers, sorted by the fields' msgpack keys. Go's codec writes fields in this order.
 #[derive(Clone, Copy, Debug)]
 pub struct Order {
     numbers: [u8; FIELDS_MAX],
@@ -118,7 +118,7 @@ impl Order {
         &self.numbers[..self.len]
     }
 
-    /// Returns the number of the field with this key, and the numbers that follow it.
+    /// Returns the number of the field with this key, and the numbers of the fields that come after it when sorted by key.
     #[cold]
     #[inline(never)]
     fn find(&self, field_number: fn(&[u8]) -> Option<usize>, key: &[u8]) -> Option<(usize, &[u8])> {
@@ -147,10 +147,12 @@ const fn compare(a: &[u8], b: &[u8]) -> i8 {
 pub trait Fields {
     /// Keys in declaration order.
     const KEYS: &'static Keys;
-    /// The same keys, for use at run time. Code that refers to `KEYS` would put all 256 slots into the program, 4 KB for each
-    /// structure, so the derive replaces this default with an array of the exact length wherever the structure is not generic.
+    /// The msgpack keys of the structure's fields in declaration order, as a slice for use at run time.
+    ///
+    /// This default refers to `KEYS`, a fixed array of 256 entries, which puts 4 KB into the program for each structure. So the derive
+    /// replaces it with an array of the exact length wherever the structure is not generic.
     const NAMES: &'static [&'static str] = Self::KEYS.names.split_at(Self::KEYS.len).0;
-    /// Field numbers in writing order.
+    /// The structure's field numbers, sorted by the fields' keys, which is the order in which the fields are serialized.
     const ORDER: &'static Order = &Order::of(Self::KEYS);
 
     /// Returns the number of the field with this key.
@@ -212,7 +214,7 @@ pub trait ReadFields<'de>: Fields + Default {
 /// that attribute on the codec, and this trait's method, which is not generic, makes the defining crate compile an instance. Nothing calls
 /// the method.
 pub trait Precompiled {
-    /// Returns [`codec_addresses`] of the structure.
+    /// Returns the addresses of the structure's msgpack encoder and decoder. Taking them forces the defining crate to compile both.
     fn codec_addresses() -> [*const (); 2];
 }
 
@@ -224,7 +226,7 @@ pub fn codec_addresses<T: Serialize + Deserialize<'static>>() -> [*const (); 2] 
     [encode as *const (), decode as *const ()]
 }
 
-/// Source of field values.
+/// Yields the next field value to a structure that is being deserialized, from either a map or a list.
 pub trait ReadNext<'de> {
     /// Error of the source.
     type Error;
@@ -285,7 +287,8 @@ impl<'de, A: MapAccess<'de>> ReadNext<'de> for FromMap<'_, A> {
     }
 }
 
-/// Peers send structures as maps, so the readers of a list are compiled once for each type of field rather than inlined for each field.
+/// Reads a structure's field values by position from a list. Peers normally send maps, so these methods are not inlined, to keep the code
+/// small.
 pub(crate) struct FromSeq<'a, A>(pub(crate) &'a mut A);
 
 impl<'de, A: SeqAccess<'de>> ReadNext<'de> for FromSeq<'_, A> {
@@ -366,10 +369,10 @@ pub(crate) fn read_by_position<'de, T: ReadFields<'de>, A: SeqAccess<'de>>(
     Ok(())
 }
 
-/// Reads a key as the number of its field. Peers usually write all fields in sorted order, so the next key in that order is tried
-/// first.
+/// A visitor that converts a map key to the number of the struct field with that name. Peers usually write all fields sorted by key, so it
+/// first tries the field that comes next in that order.
 struct Expected {
-    /// Numbers of the fields that follow the last key in sorted order.
+    /// The numbers of the fields whose keys sort after the key that was read last. The first of them is expected next.
     next: &'static [u8],
     names: &'static [&'static str],
     order: &'static Order,

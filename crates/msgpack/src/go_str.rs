@@ -28,8 +28,8 @@ pub(crate) const INLINE_BYTES_MAX: usize = 22;
 /// It has the size of a `String`. Up to 22 bytes are stored inline; a longer string is reference-counted, so that a clone is
 /// cheap.
 ///
-/// The string of a [`Carrier`](crate::Carrier) may have that structure's unknown fields attached. They are cloned with the string, and
-/// are no part of its text.
+/// If the string is the `#[wire(carrier)]` field of a structure (see [`Carrier`](crate::Carrier)), it also stores the fields that were
+/// unknown when that structure was decoded. They are cloned with the string, and are no part of its text.
 #[derive(Clone)]
 pub struct GoStr(Repr);
 
@@ -138,13 +138,14 @@ impl GoStr {
         }
     }
 
-    /// Returns the unknown fields that are attached to the string.
+    /// Returns the unknown msgpack fields that this string stores for its structure, if it is that structure's `#[wire(carrier)]` field.
     #[inline]
     pub(crate) fn attached(&self) -> Option<&UnknownFields> {
         if let Some(Heap::Carrying(both)) = self.0.heap() { Some(&both.1) } else { None }
     }
 
-    /// Attaches unknown fields, in place of those that were attached before.
+    /// Stores a structure's unknown msgpack fields beside this string's text, replacing any earlier ones. The structure thus needs no extra
+    /// field for them.
     pub(crate) fn attach(&mut self, fields: UnknownFields) {
         let text = std::mem::take(self).into_text();
         self.0 = Repr::Counted(Counted::new(Heap::Carrying(Arc::new((text, fields)))));
@@ -167,7 +168,7 @@ impl GoStr {
         if let Repr::Inline { len, bytes } = &mut self.0
             && let Some(place) = bytes.get_mut(..from.len())
         {
-            // Most strings of a request are empty, and a copy of unknown length is a function call.
+            // Most strings of a request are empty. Skip the copy for them, because a copy of variable length costs a call to `memcpy`.
             if !from.is_empty() {
                 place.copy_from_slice(from);
             }
@@ -313,7 +314,8 @@ impl Serialize for GoStr {
 impl Serialize for Unmarked<'_, GoStr> {
     #[inline]
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        // Serde's buffer claims to be human-readable in front of any format, so it is no reason to replace invalid UTF-8.
+        // Where serde buffers a flattened enum's variant, its serializer claims to be human-readable whatever the real format is. So pass
+        // it invalid UTF-8 as bytes, instead of replacing that.
         if writes_text(&serializer) && (!is_buffer::<S>() || str::from_utf8(self.0).is_ok()) {
             serializer.serialize_str(&self.0.to_str_lossy())
         } else {
@@ -335,7 +337,8 @@ impl<'de> Deserialize<'de> for GoStr {
         if is_buffered(&deserializer) {
             return deserializer.deserialize_any(Fill(place));
         }
-        // An identifier is a string that need not be UTF-8. Other formats give text.
+        // For `deserialize_identifier`, this crate's decoder returns a string's bytes without checking for UTF-8. Other formats return
+        // text.
         deserializer.deserialize_identifier(Fill(place))
     }
 }

@@ -15,7 +15,7 @@ pub use crate::{
     value::stored::decoding_stored,
 };
 
-/// What the derive's code names.
+/// The items to which the code that `#[derive(Wire)]` generates refers.
 pub mod derive {
     pub use serde;
 

@@ -5,10 +5,11 @@ use proconsul_types::internal::metric;
 
 use super::RequestMemory;
 
-/// The bytes by which one connection's receive windows have grown. They count until this is dropped.
+/// The bytes by which one connection's receive windows have grown. They count towards the server's total window growth until this is
+/// dropped.
 ///
-/// Windows grow only while the sum of all growth and all charges is below half of the limit. Growth is not charged
-/// itself, because an idle stream may never use its window, and unused window must not cause calls to be rejected.
+/// Windows grow only while that total, plus the request bytes that the server holds, is below half of its request memory limit. Growth does
+/// not count as used memory, because an idle stream may never use its window, and unused window must not cause calls to be rejected.
 #[derive(Debug)]
 pub struct WindowGrowth {
     server: Arc<RequestMemory>,
@@ -16,12 +17,12 @@ pub struct WindowGrowth {
 }
 
 impl WindowGrowth {
-    /// Begins with no growth.
+    /// Creates the record for a connection whose receive windows still have their initial size.
     pub fn new(server: &Arc<RequestMemory>) -> Self {
         Self { server: Arc::clone(server), bytes: 0 }
     }
 
-    /// Returns the total growth that this connection may have, in bytes.
+    /// Returns the total bytes by which this connection's receive windows may exceed their initial size, given the server's memory use.
     pub fn allowance(&self) -> usize {
         let of_others = self.server.growth.load(Relaxed).saturating_sub(self.bytes);
         (self.server.bytes_max / 2).saturating_sub(self.server.charged()).saturating_sub(of_others)

@@ -19,15 +19,17 @@ use super::{
     reserve::{LaneKey, size_class},
 };
 
-/// Time between two checks of a connection's messages. A stall is measured in checks instead of elapsed time, so that a
+/// The time between two checks for stalled senders of incomplete messages. A stall is measured in checks instead of elapsed time, so that a
 /// pause of the server itself counts as only one check.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// Number of checks without progress (5 s) after which a message has stalled, if no other message on its connection
-/// makes progress either.
+/// An incomplete request message fails as stalled after this many periodic checks (5 s) in which almost none of it has arrived, if no other
+/// message on its connection has advanced either.
 const STALL_CHECKS: u32 = 20;
-/// Number of checks without progress (30 s) after which a message has stalled while others on its connection make
-/// progress. The limit is longer because many uploads may share a slow link. It is finite because a proxy's connection
-/// may carry one frozen client among live ones.
+/// An incomplete request message fails as stalled after this many periodic checks (30 s) in which almost none of it has arrived, even if
+/// other messages on its connection advance.
+///
+/// This is longer than `STALL_CHECKS` because many uploads may share a slow link. It is finite because a proxy's connection may carry one
+/// frozen client among live ones.
 const STALL_CHECKS_ON_BUSY_CONNECTION: u32 = 120;
 
 /// The state of an unfinished message, as its connection sees it.
@@ -42,8 +44,8 @@ pub struct MessageProgress {
     pub missing: usize,
     /// The sender has not exhausted its window.
     pub has_window: bool,
-    /// The method's index for a net/rpc request, which is received before its handler starts. `None` for a message that
-    /// a running handler waits for.
+    /// For a net/rpc request, which is received whole before its handler starts, the index of its method in the method table. `None` if the
+    /// handler already runs and awaits this message.
     pub method: Option<u16>,
 }
 
@@ -52,11 +54,12 @@ pub struct MessageProgress {
 pub enum Pace {
     /// Memory is plentiful, so the connection grants window as the message arrives.
     Free,
-    /// Memory is reserved for the rest of the message, so the connection grants window for all of it.
+    /// The server has set memory aside for the bytes that are still to come, so the sender gets flow-control window for the whole message.
     Reserved,
-    /// Memory is tight, so the connection grants no window until that changes or the message gets a reservation.
+    /// The server is short of memory, so the sender gets no more flow-control window until that ends or memory is set aside for this
+    /// message.
     Held,
-    /// The connection fails the message with [`RequestMemory::STALLED`].
+    /// The sender has stopped in mid-message while the server is short of memory, so the call fails with [`RequestMemory::STALLED`].
     Stalled,
 }
 
@@ -78,38 +81,37 @@ struct Message {
     number: u32,
     /// The message's size when it last made progress.
     moved_at_bytes: usize,
-    /// The number of consecutive stall checks without progress of this message, at which memory was tight and the
-    /// sender had window.
+    /// The number of consecutive periodic checks at which this message had not advanced, although its sender had flow-control window and
+    /// the server was short of memory.
     idle_checks: u32,
     reservation: Option<Reservation>,
-    /// The granted memory reservation of a request that has since outgrown its size class, which is its size rounded up
-    /// to a power of two.
+    /// The memory that was reserved for this request before it turned out to be larger, and had to queue for a larger reservation.
     ///
-    /// It is kept until the next reservation is granted, or else any number of requests could grow through the smaller
-    /// classes.
+    /// It is kept until the larger reservation is granted. Otherwise any number of requests could each take a small reservation in turn,
+    /// fill it and release it, and together exceed the memory limit.
     outgrown: Option<Reservation>,
-    /// True once the memory reservation is known to be granted, so that the server-wide lock need not be taken to check
-    /// it again.
+    /// True once the server is known to have set memory aside for this message. It saves taking the server-wide lock to check that again.
     is_reserved: bool,
 }
 
-/// The streams whose reservations have been granted since the connection last polled.
+/// The streams for whose incomplete messages the server has set memory aside since the connection last polled, and the waker of its task.
 struct Grants<K> {
     streams: Vec<K>,
     task: Option<Waker>,
 }
 
 impl<K: Copy + Eq + Hash + Send + 'static> PartialMessages<K> {
-    /// Creates an empty set, which allocates nothing until the first large message.
+    /// Creates the tracker of one connection's incomplete messages. It allocates nothing until the first large message.
     pub fn new(memory: &Arc<RequestMemory>) -> Self {
         Self { memory: Arc::clone(memory), messages: HashMap::new(), grants: None, timer: None, idle_checks: 0 }
     }
 
-    /// Records the progress of a stream's message, and decides whether its sender gets more window.
+    /// Records how much of a stream's incomplete message has arrived, and decides whether its sender gets more flow-control window.
     ///
-    /// While memory is tight, a message queues for a reservation in its size class, which is its known size rounded up
-    /// to a power of two. A long MessagePack list does not announce its size in bytes. Such a net/rpc request therefore
-    /// grows through the size classes, and can delay smaller requests of its method meanwhile.
+    /// While the server is short of memory, a message that has used up its window waits until memory is reserved for it. It queues with
+    /// messages of the same size class, which is its known size rounded up to a power of two. A long MessagePack list does not announce its
+    /// size in bytes. Such a net/rpc request therefore queues again each time that it doubles, and can delay smaller requests of its method
+    /// meanwhile.
     pub fn pace(&mut self, stream: K, progress: MessageProgress) -> Pace {
         let MessageProgress { number, arrived, missing, has_window, method } = progress;
         let new = || Message { number, moved_at_bytes: arrived, ..Message::default() };
@@ -167,8 +169,8 @@ impl<K: Copy + Eq + Hash + Send + 'static> PartialMessages<K> {
         }
     }
 
-    /// Forgets a stream's message. Returns its granted reservation, reduced to `bytes`, so that a request can hold it
-    /// while it waits in the layers.
+    /// Stops tracking a stream's incomplete message. If memory was reserved for it, returns that reservation, reduced to `bytes`, for the
+    /// request to hold while it waits for its handler.
     #[inline]
     pub fn end(&mut self, stream: K, bytes: usize) -> Option<Reservation> {
         if self.messages.is_empty() {
@@ -180,8 +182,8 @@ impl<K: Copy + Eq + Hash + Send + 'static> PartialMessages<K> {
         Some(reservation)
     }
 
-    /// Returns the streams for which [`pace`](Self::pace) must be called again: those whose reservations were granted,
-    /// or all of them when a periodic check is due.
+    /// Returns the streams whose senders' windows must be reconsidered with [`pace`](Self::pace): those for which memory has just been
+    /// reserved, or all when the periodic check for stalls is due.
     ///
     /// Call it until it returns an empty list. The task is then woken when there are more.
     #[inline]

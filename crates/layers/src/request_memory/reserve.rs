@@ -18,11 +18,12 @@ use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use super::RequestMemory;
 
-/// The smallest of the power-of-two size classes by which messages queue for memory. It is about twice the smallest
-/// stream window.
+/// Incomplete messages that wait for memory are queued by their size, rounded up to a power of two and to at least this value. It is about
+/// twice the smallest stream window.
 const CLASS_BYTES_MIN: usize = 128 * 1024;
-/// Each size class may always hold this fraction of the reserve. There are 16 classes up to 4 GiB, so together their
-/// shares exceed the reserve by at most half.
+/// Incomplete messages of one size class (a power of two) may always hold 1/32 of the memory that is set aside for completing messages.
+///
+/// There are 16 classes up to 4 GiB, so together their shares exceed that memory by at most half.
 const CLASS_SHARE_DIVISOR: usize = 32;
 
 /// Returns the size class of a message: its whole size, rounded up to a power of two.
@@ -34,18 +35,18 @@ pub(super) fn size_class(bytes: usize) -> usize {
 /// limited by the method table and the size classes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct LaneKey {
-    /// See [`MessageProgress::method`](super::MessageProgress::method).
+    /// The index of the net/rpc method whose requests wait in this queue, or `None` for messages that a running handler awaits.
     pub(super) method: Option<u16>,
-    /// See [`size_class`].
+    /// The size of the messages in this queue, rounded up to a power of two.
     pub(super) class: usize,
 }
 
-/// A callback that runs, outside the reserve's lock, when a waiting message is granted its reservation.
+/// A callback that runs when memory has been reserved for a waiting message. No lock is held while it runs.
 type OnGrant = Box<dyn FnOnce() + Send>;
 
 pub(super) struct Reserve {
     bytes_max: usize,
-    /// The granted bytes of each size class.
+    /// The bytes that are currently reserved for incomplete messages, keyed by the messages' size rounded up to a power of two.
     reserved: BTreeMap<usize, usize>,
     next_ticket: u64,
     lanes: BTreeMap<LaneKey, Lane>,
@@ -53,10 +54,10 @@ pub(super) struct Reserve {
 
 #[derive(Default)]
 struct Lane {
-    /// The messages that wait for a reservation, by their ticket numbers and thus oldest first. Each has the bytes that
-    /// it needs, and the callback for the grant.
+    /// The messages that wait for memory, keyed by an increasing number and thus oldest first. Each has the bytes that it needs, and the
+    /// callback to run when they are reserved.
     waiting: BTreeMap<u64, (usize, OnGrant)>,
-    /// Number of reservations that are granted and not returned.
+    /// The number of messages from this queue that currently hold reserved memory.
     granted: usize,
 }
 
@@ -65,7 +66,8 @@ impl Reserve {
         Self { bytes_max, reserved: BTreeMap::new(), next_ticket: 0, lanes: BTreeMap::new() }
     }
 
-    /// Grants the oldest reservation that can be granted.
+    /// Reserves memory for the oldest message that is first in its queue and may have it now. Returns that message's callback, or `None` if
+    /// no message qualifies.
     fn grant_next(&mut self) -> Option<OnGrant> {
         let free = self.bytes_max.saturating_sub(self.reserved.values().sum());
         let share = self.bytes_max / CLASS_SHARE_DIVISOR;
@@ -82,8 +84,8 @@ impl Reserve {
     }
 }
 
-/// A message's place in the queue for the reserve and, once granted, its share of the reserve. Dropping it releases
-/// either.
+/// An incomplete message's claim on the memory that a server sets aside for completing messages: first a place in a queue, then the
+/// reserved bytes. Dropping it releases either.
 pub struct Reservation {
     memory: Arc<RequestMemory>,
     lane: LaneKey,
@@ -95,8 +97,8 @@ impl Reservation {
     /// Queues a request to reserve `bytes` of memory in the FIFO queue `lane`. `on_grant` runs when it is granted,
     /// which may be at once.
     pub(super) fn request(memory: &Arc<RequestMemory>, lane: LaneKey, bytes: usize, on_grant: OnGrant) -> Self {
-        // Cap the request at the size of the reserve. A larger one would have the same effect, and could overflow the
-        // sum.
+        // Only a quarter of the memory limit can be reserved, so cap `bytes` there. A larger amount would have the same effect, and could
+        // overflow the total of the reserved bytes.
         let bytes = bytes.min(memory.bytes_max / 4);
         let ticket = update(memory, |reserve| {
             reserve.next_ticket += 1;
@@ -143,8 +145,8 @@ impl fmt::Debug for Reservation {
     }
 }
 
-/// Applies `change` to the server's memory reserve under its lock, and then grants every waiting reservation that has
-/// become possible.
+/// Locks the server's queues of messages that wait for memory, and applies `change`. It then reserves memory for every waiting message that
+/// now qualifies, and runs their callbacks.
 fn update<T>(memory: &RequestMemory, change: impl FnOnce(&mut Reserve) -> T) -> T {
     let mut reserve = memory.reserve.lock();
     let result = change(&mut reserve);

@@ -19,8 +19,9 @@ use tokio::{
 use super::{Reply, Request, Session, http2::Http2Connections, watch::Shared};
 use crate::{Agent, Error};
 
-/// The maximum number of watches of called services that each run their own blocking query. Any further watch rereads its resource when a
-/// shared resource, such as the list of all services, changes.
+/// The maximum number of watches of upstream services that each run their own blocking query (long poll) to the Consul agent.
+///
+/// Further watches share blocking queries on a few summary lists, such as the list of all services, and reread their data when one changes.
 const BLOCKING_WATCHES_MAX: usize = 32;
 
 /// The maximum number of non-blocking requests in flight to one datacenter. The limit is per datacenter, so that a datacenter that is down

@@ -63,8 +63,9 @@ pub(crate) struct Request {
     pub(super) datacenter: String,
     /// Whether this is a consistent read, for which the Raft leader first confirms that it is still the leader.
     pub(super) is_consistent: bool,
-    /// Requests for shared resources, at least one of which changes whenever this request's result changes. A watch can wait for those to
-    /// change, instead of running its own blocking query.
+    /// Requests for summary lists, such as the list of all services, at least one of which changes whenever this request's result does.
+    ///
+    /// Many watchers can share the blocking queries on those lists, instead of each running its own.
     pub(super) signals: Vec<Request>,
     body: Bytes,
     /// The request's timeout. With `None`, [`REQUEST_TIMEOUT`] applies.
@@ -127,13 +128,15 @@ impl Request {
         Self { time_limit: Some(limit), ..self }
     }
 
-    /// Sets the texts for error messages, for a request that needs write permission on `service`.
+    /// Sets the description of the request and the ACL rules that its error messages name, for a request that needs write permission on
+    /// `service`.
     pub(crate) fn by_owner(self, action: &str, service: &str) -> Self {
         let rules = format!("the service identity {service:?}, or `service {service:?} {{ policy = \"write\" }}`");
         Self { action: format!("{action} {service:?}"), rules, ..self }
     }
 
-    /// Sets the texts for error messages, for a request that needs only read permission on `service` and its nodes.
+    /// Sets the description of the request and the ACL rules that its error messages name, for a request that needs only read permission on
+    /// `service` and its nodes.
     pub(crate) fn by_reader(self, action: &str, service: &str) -> Self {
         let rules = format!(
             "a service identity, or `service_prefix {service:?} {{ policy = \"read\" }}` and `node_prefix \"\" {{ policy = \"read\" }}`"

@@ -16,19 +16,22 @@ use tokio::{
 use super::{Reply, Request, Retries, Session, pool::Pool};
 use crate::{Agent, Error};
 
-/// The wait time of a blocking query (a long poll). It also limits how long a dead connection can go unnoticed, and how long a watch
-/// without its own blocking query can miss a change.
+/// The wait time of a blocking query (a long poll). It also roughly limits how long a dead connection can go unnoticed, and how long a
+/// watch without its own blocking query can miss a change.
 const WAIT: Duration = Duration::from_secs(60);
 
 /// The minimum time between the starts of two consecutive blocking queries of one watch.
 const QUERY_INTERVAL_MIN: Duration = Duration::from_millis(50);
 
-/// The minimum time between two reads by a watch that has no blocking query of its own, and instead rereads its resource whenever a shared
-/// resource changes.
+/// The minimum time between two reads by a watch that saves a connection by not running its own blocking query.
+///
+/// Such a watch rereads its data whenever a summary list, such as the list of all services, changes.
 const READ_INTERVAL_MIN: Duration = Duration::from_millis(500);
 
-/// The delay before a watch that has no blocking query of its own retries a failed read. It retries earlier if one of the shared resources
-/// that it monitors changes or recovers.
+/// The delay before a failed read is retried by a watch that rereads its data when a summary list (such as the list of all services)
+/// changes, instead of running a blocking query.
+///
+/// It retries earlier if such a list changes, or becomes readable again.
 const READ_RETRY_PAUSE: Duration = Duration::from_secs(5);
 
 /// The result of a watch's latest request, or `None` if no request has finished yet.
@@ -61,7 +64,7 @@ impl Agent {
         let pool = self.pool();
         let first = Arc::new(self.first_read(request).await?);
         let mut watch = pool.subscribe(request, Some(&first));
-        // If the watch was already running, it may have received a newer value since the read above.
+        // Another caller may have started the background task for this resource, and it may have received a newer value than `first`.
         let newer = watch.latest.borrow_and_update().clone().and_then(Result::ok).filter(|it| it.index > first.index);
         Ok((newer.unwrap_or(first), watch))
     }
@@ -132,8 +135,10 @@ struct Task {
 }
 
 impl Task {
-    /// Runs the watch until its task is aborted. The future is boxed because it is recursive: it may spawn further watches, of the shared
-    /// resources that signal a change to this one.
+    /// Keeps the watched value current until the task is aborted.
+    ///
+    /// The future is boxed because it is recursive. If too many blocking queries are running, it spawns watches of summary lists, such as
+    /// the list of all services, and rereads its value when they change.
     fn run(mut self) -> futures_util::future::BoxFuture<'static, ()> {
         Box::pin(async move {
             let pool = Arc::clone(&self.pool);
@@ -181,10 +186,12 @@ impl Task {
         }
     }
 
-    /// Reads the resource once, and publishes the result. It then waits until a timer expires or one of `signals` changes. These watch
-    /// shared resources that change whenever this resource may have changed.
+    /// Reads the watched resource once, and publishes the result. It then waits until a timer expires or one of `signals` changes.
+    ///
+    /// `signals` are watches of summary lists, such as the list of all services, that change whenever this resource may have changed.
     async fn read_and_await_signal(&mut self, signals: &mut [Watch]) {
-        // Mark the signals as seen before the read and not after it, so that a change during the read triggers another read.
+        // Clear the change notifications before the request to the agent and not after it, so that a change during the request causes
+        // another.
         signals.iter_mut().for_each(|signal| signal.latest.mark_unchanged());
         let started = Instant::now();
         let result = self.pool.send(&self.request).await;

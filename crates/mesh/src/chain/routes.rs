@@ -16,7 +16,7 @@ use crate::{
     intentions::permission::{HeaderCondition, Match, Pattern},
 };
 
-/// The path prefix of the gRPC health service. The timeouts of routes do not apply to its calls.
+/// The path prefix of the gRPC health service. Its calls are exempt from the request and idle timeouts that a `service-router` sets.
 const HEALTH_SERVICE: &str = "/grpc.health.v1.Health/";
 
 /// The route table of one service. The first route that matches a request is used.

@@ -81,7 +81,7 @@ impl Match {
 pub(super) struct Call<'c> {
     pub(super) head: &'c dyn CallHead,
     pub(super) reading: Reading,
-    /// The request path, percent-decoded as `reading` specifies.
+    /// The request path after percent-decoding. Servers differ in which escapes they decode, and `reading` is the variant that was used.
     pub(super) path: &'c [u8],
     /// True if the `mesh` config entry tells sidecar proxies to drop or reject headers that have an underscore in their names.
     pub(super) bans_underscores: bool,
@@ -233,8 +233,8 @@ impl HeaderCondition {
         let found = match &values[..] {
             _ if !self.newer.is_empty() => Match::Unknown,
             _ if self.present => (!values.is_empty()).into(),
-            // The header is missing. After the inversion, this matches an inverted deny rule but not an inverted allow rule, so a caller
-            // gains nothing by omitting a header.
+            // The header is missing. That matches only a deny rule with `invert` set, and never an allow rule, so a caller cannot pass an
+            // inverted condition by omitting the header.
             [] => return (self.invert && !allows).into(),
             [path] if self.has_escaped_path() => {
                 self.in_reading(call.reading).map_or(Match::Unknown, |read| read.matches(path)).max(self.matches(path))

@@ -44,8 +44,8 @@ const MEMBER_CHECK: &str = "serfHealth";
 
 /// The API paths of lists that change whenever an instance is added, is removed or changes its health.
 ///
-/// A watch without its own blocking query monitors them to learn when to reread its instances. They are short, unlike the list of all
-/// checks.
+/// A watch that cannot have its own blocking query, because connections to the agent are limited, rereads its instances when one of these
+/// lists changes. The lists are short, unlike the list of all health checks.
 const SIGNALS: [&str; 3] = ["catalog/services", "health/state/critical", "health/state/warning"];
 
 const TERMINATING_GATEWAY: &str = "terminating-gateway";
@@ -268,7 +268,8 @@ struct Last {
     was_behind_gateway: bool,
     /// The names of the nodes that hosted the last healthy instances and ran a Consul agent.
     agents: BTreeSet<String>,
-    /// The time at which the agent of the last healthy instances was found to have left the cluster.
+    /// When the service had no healthy instance left because the Consul agent on an instance's node had left the cluster. The last
+    /// addresses stay in use for a grace period from then.
     departure: Option<Instant>,
     /// The IP addresses to which each instance's host name last resolved.
     hosts: BTreeMap<String, Vec<IpAddr>>,
@@ -298,8 +299,10 @@ impl Follower {
         self.listing = listing;
     }
 
-    /// Verifies that the ACL token may read the service, and then reads its instances again. The order matters, because an ACL outage may
-    /// have ended since the watch received its empty list.
+    /// Verifies that the ACL token may read the service, and then reads its instances again.
+    ///
+    /// While the agent cannot look tokens up, it returns an empty list instead of an error. So only a list that is read after a successful
+    /// check can be trusted.
     async fn read_with_permission(&mut self) -> Result<Listing, Error> {
         self.agent.send(&self.query.permission_request()).await?;
         Listing::read(&self.agent.send(&self.query.request()).await?)

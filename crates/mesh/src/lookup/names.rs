@@ -17,8 +17,10 @@ use crate::identity::ServiceName;
 #[derive(Default)]
 pub(super) struct ServerNames {
     pub(super) routing: Routing,
-    /// For each address, the service that was listed there first. That service needs no server name, and other services at the same address
-    /// get a generated name.
+    /// For each address, the first service that the catalog listed at it.
+    ///
+    /// If another service has the same address, that one is dialled under a generated server name, so that the two never share a
+    /// connection.
     owners: HashMap<SocketAddr, ServiceName>,
     aliases: RandomState,
 }

@@ -119,7 +119,8 @@ fn servers_of<'i>(
         let name = &target.service.name;
         match known(target) {
             Known::Unread if priorities.is_empty() => return None,
-            // Do not wait for an unread failover target. Its datacenter may be down, and an earlier target already has healthy instances.
+            // This failover target's instances have not been fetched yet. Do not wait for them, because its datacenter may be down and an
+            // earlier target already has healthy instances.
             Known::Unread => {}
             Known::Unreadable(error) => obstacle = obstacle.or_else(|| Some(error.to_string())),
             Known::Listed(instances) => {
@@ -140,8 +141,8 @@ fn servers_of<'i>(
         priorities.extend(departed);
     }
     let servers = Split::new(split.weight, priorities).with_routing(split.headers.clone(), split.group.clone());
-    // If this is the only split, let its calls wait for an instance, as in any outage, instead of failing at once. The exception is a
-    // target in a peered cluster, which this client can never call.
+    // `obstacle` makes this branch of a traffic split fail its calls when it has no instances. If no other branch exists, let the calls
+    // wait for an instance instead, as in any outage. The exception is a target in a peered cluster, which this client can never call.
     let obstacle = obstacle.filter(|_| has_siblings || split.peer.is_some());
     Some(obstacle.into_iter().fold(servers, Split::keeping_share))
 }

@@ -24,8 +24,10 @@ use crate::{
     ignored::IgnoredSettings,
 };
 
-/// The API paths of the config entry lists that change whenever a service's routing changes. A watch without its own blocking query
-/// monitors them to learn when to reread the discovery chain.
+/// The API paths of the config entry lists that change whenever a service's routing changes.
+///
+/// If too many blocking queries are running, a service's routing configuration is reread when one of these lists changes, instead of
+/// getting its own blocking query.
 const CHAIN_SIGNALS: [&str; 3] = ["config/service-resolver", "config/service-splitter", "config/service-router"];
 
 /// The service that the user wants to call, with the tags, filters and datacenter that select its instances.

@@ -1,4 +1,5 @@
-//! Extensions, and text that is not UTF-8: serde's data model has neither.
+//! Passes MessagePack extension values, and strings that are not UTF-8, to a visitor as enum variants, because serde's data model has
+//! neither.
 
 use serde::de::{self, DeserializeSeed, IntoDeserializer, Visitor};
 
@@ -60,7 +61,7 @@ impl<'de> de::VariantAccess<'de> for ExtOrText<'de> {
     }
 }
 
-/// A tag, then bytes.
+/// Presents a MessagePack extension value to a visitor as a sequence of two elements: its type tag and its bytes.
 struct Pair<'de> {
     tag: Option<u8>,
     data: &'de [u8],

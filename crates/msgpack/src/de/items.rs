@@ -7,8 +7,11 @@ use super::{Decoder, Deserializer, EXPANSION_FREE, Result, memory};
 use crate::error::DecodeError;
 use crate::value::stored::is_decoding_stored;
 
-/// In stored data, an element of at most this size in memory does not count towards [`crate::EXPANSION_BYTES_MAX`]. That exempts strings
-/// and untyped values, which Go may encode in one byte. Go always writes a structure with all its fields, so structures need no exemption.
+/// In stored data, such as a Raft log entry, list elements and map values of at most this size in memory are exempt from the limit on
+/// memory amplification.
+///
+/// That limit is [`crate::EXPANSION_BYTES_MAX`]. The exemption covers strings and untyped values, which Go may encode in one byte. Go
+/// always writes a structure with all its fields, so structures need no exemption.
 const STORED_FREE_BYTES: usize = 64;
 
 /// Remaining parts of a list, or of a map (keys and values counted).
@@ -55,8 +58,8 @@ impl<'de> Items<'_, 'de> {
         FieldItems { de: self.de, left: &mut self.parts.left }
     }
 
-    /// Reads one part. If the peer chooses the number of parts, memory far above the encoded size counts towards
-    /// [`crate::EXPANSION_BYTES_MAX`].
+    /// Decodes one list element or map value. If it takes far more memory than its encoding, and the peer chooses how many there are, the
+    /// excess counts towards [`crate::EXPANSION_BYTES_MAX`].
     #[inline]
     fn part<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<T::Value> {
         let is_free = const { !std::mem::needs_drop::<T::Value>() } && !self.parts.keyed && memory::plain_is_free();
@@ -68,7 +71,7 @@ impl<'de> Items<'_, 'de> {
         Ok(value)
     }
 
-    /// Charges an element, and returns its position.
+    /// Counts one element of a list or map against the request's memory limit, and returns the input offset at which it begins.
     #[inline]
     fn begin_part(&mut self) -> Result<usize> {
         if self.parts.many {
@@ -77,7 +80,10 @@ impl<'de> Items<'_, 'de> {
         Ok(self.de.r.at())
     }
 
-    /// Counts the memory of an element that began at `start`. It is not generic, so one copy serves all types.
+    /// Adds to a running total the amount by which an element's `memory` exceeds `EXPANSION_FREE` times its encoding, which began at
+    /// `start`. Fails if the total exceeds its limit.
+    ///
+    /// It is not generic, so one copy serves all types.
     fn count_expansion(&mut self, start: usize, memory: usize) -> Result<()> {
         let excess = memory.saturating_sub(EXPANSION_FREE.saturating_mul(self.de.r.at() - start));
         if excess == 0 || (memory <= STORED_FREE_BYTES && is_decoding_stored()) {
@@ -130,7 +136,8 @@ impl<'de> de::MapAccess<'de> for &mut Items<'_, 'de> {
 
 /// Reads the keys and values of a structure.
 ///
-/// The structure's memory was counted as a whole. With [`Items`], the code that counts an element would be compiled into every field.
+/// Unlike [`Items`], it does not count each value against the memory limits, because the structure's size is counted as a whole. That keeps
+/// the counting code from being compiled into every field.
 pub(super) struct FieldItems<'a, 'de> {
     de: &'a mut Deserializer<'de>,
     /// Remaining keys and values.
@@ -198,7 +205,7 @@ pub(super) struct WithBytes<'a, 'de> {
     de: &'a mut Deserializer<'de>,
     /// The input from the start of the value.
     input: &'de [u8],
-    /// Number of unknown fields before the value.
+    /// The decoder's count of skipped unknown fields when this value began. If the count grows, the value had unknown fields.
     unknown: usize,
     is_read: bool,
 }

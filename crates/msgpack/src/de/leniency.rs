@@ -1,8 +1,9 @@
-//! The places where a value may change as it is decoded.
+//! Decides whether invalid UTF-8 and integer overflow are errors, or are tolerated as in Go.
 //!
-//! Go's decoder accepts any bytes as a string, and wraps a `uint64` that is too large for an `int64`. Consul's structures must accept
-//! what Consul accepts, so their fields replace invalid UTF-8 and wrap such a number. For every other type, both are errors.
-//! The innermost structure decides: a serde structure inside a `Wire` structure is exact, and the reverse is lenient.
+//! Go's decoder accepts any bytes as a string, and wraps a `uint64` that is too large for an `int64`. Consul's structures, which derive
+//! `Wire`, must accept what Consul accepts, so their fields replace invalid UTF-8 and wrap such a number. For other types, both are errors
+//! by default. The innermost structure decides: a plain serde struct inside a `Wire` struct is strict, and a `Wire` struct inside a plain
+//! one is lenient.
 
 use std::cell::Cell;
 
@@ -15,23 +16,26 @@ use crate::marker as m;
 use crate::value::stored::is_decoding_stored;
 
 thread_local! {
-    /// Set within [`decoding_leniently`].
+    /// `Some` while [`decoding_leniently`] runs on this thread. All types then replace invalid UTF-8 and wrap oversized integers.
     static IS_LENIENT: Cell<Option<()>> = const { Cell::new(None) };
 }
 
-/// Runs `decode` with the rules of a `Wire` structure for all types. It is for the parts of Consul's messages that stand outside any
-/// structure, such as a member's tags.
+/// Runs `decode` so that all types replace invalid UTF-8 and wrap oversized integers, instead of failing.
+///
+/// Normally only structures that derive `Wire` do so. This is for the parts of Consul's messages that stand outside any structure, such as
+/// a member's tags.
 #[inline]
 pub fn decoding_leniently<T>(decode: impl FnOnce() -> T) -> T {
     let _restore = Scoped::set(&IS_LENIENT, ());
     decode()
 }
 
-/// The name under which a structure that derives `Wire` asks this crate's decoder for its fields, and so for Go's lenient rules.
+/// The name that a `#[derive(Wire)]` type passes to `deserialize_struct`. It tells this crate's decoder to replace invalid UTF-8 and wrap
+/// oversized integers in its fields, instead of failing.
 pub(crate) const WIRE_STRUCT: &str = "proconsul_msgpack::Wire";
 
 impl<'de> Deserializer<'de> {
-    /// Returns true if the next value is read by Go's rules.
+    /// Returns true if invalid UTF-8 in the next value is replaced, and an oversized integer wraps as in Go, instead of causing an error.
     pub(super) fn is_lenient(&self) -> bool {
         self.is_in_wire_struct || IS_LENIENT.get().is_some() || is_decoding_stored()
     }
@@ -50,7 +54,8 @@ impl<'de> Deserializer<'de> {
         if self.is_lenient() { Ok(String::from_utf8_lossy(raw).into_owned()) } else { Err(DecodeError::NotUtf8) }
     }
 
-    /// Reads the integer that `byte` begins, if it is above `i64::MAX` and must not wrap.
+    /// Reads and returns the integer whose first byte is `byte`, if it is above `i64::MAX`. Otherwise, or if lenient decoding lets it wrap
+    /// to a negative number as in Go, it reads nothing.
     #[inline]
     pub(super) fn above_i64(&mut self, byte: u8) -> Result<Option<u64>> {
         let is_above = byte == m::U64 && self.r.peek().is_ok_and(|first| first >= 0x80);

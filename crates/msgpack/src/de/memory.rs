@@ -15,41 +15,44 @@ use crate::{EXPANSION_BYTES_MAX, error::DecodeError};
 /// elements.
 pub const REQUEST_MEMORY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// The minimum that is charged for an element. It stands for the element's slot, its container's spare capacity, and its allocation.
+/// The bytes that each list or map element counts against a request's memory limit. They estimate its space in the container, the
+/// container's spare capacity, and its heap allocation.
 pub(super) const ELEMENT_BYTES: usize = 128;
 
-/// Size of the first node of a map's tree.
+/// The bytes that a non-empty map counts against a request's memory limit, as an estimate of the first node of a `BTreeMap`.
 pub(super) const MAP_BYTES: usize = 512;
 
 thread_local! {
-    /// Bytes that the current request may still take. `None` outside [`decoding_request`].
+    /// The bytes of memory that the request being decoded on this thread may still take. It is `None` if no limit applies.
     static LEFT: Cell<Option<usize>> = const { Cell::new(None) };
-    /// Set within [`decoding_message`].
+    /// `Some` while [`decoding_message`] runs. List elements that own no allocation, and maps' first nodes, then count as no memory.
     static PLAIN_IS_FREE: Cell<Option<()>> = const { Cell::new(None) };
-    /// Takes the place of [`EXPANSION_BYTES_MAX`] within [`expanding_up_to`].
+    /// While [`expanding_up_to`] runs, the raised limit on the memory that elements may take far beyond their encoded size.
     static EXPANSION_MAX: Cell<Option<usize>> = const { Cell::new(None) };
 }
 
-/// Runs `decode` on a caller's request. Its decoders fail with [`DecodeError::TooLarge`] beyond [`REQUEST_MEMORY_BYTES_MAX`].
+/// Runs `decode` with a memory limit for an untrusted request. Any msgpack decoding within it fails with [`DecodeError::TooLarge`] once the
+/// values take more than [`REQUEST_MEMORY_BYTES_MAX`].
 #[inline]
 pub fn decoding_request<T>(decode: impl FnOnce() -> T) -> T {
     let _restore = Scoped::set(&LEFT, REQUEST_MEMORY_BYTES_MAX);
     decode()
 }
 
-/// Runs `decode` as [`decoding_request`] does, with a limit of `bytes_max`.
+/// Runs `decode`, and limits the memory of all values that it decodes to `bytes_max`.
 ///
 /// # Errors
-/// [`DecodeError::TooLarge`] at that limit, also if a structure has turned it into a text; otherwise the error of `decode`.
+/// [`DecodeError::TooLarge`] at that limit, even if `decode` reports it as a custom error. Otherwise the error of `decode`.
 pub fn decoding_within(bytes_max: usize, decode: &dyn Fn() -> Result<(), DecodeError>) -> Result<(), DecodeError> {
     let _restore = Scoped::set(&LEFT, bytes_max);
     decode().map_err(|error| if LEFT.get() == Some(0) { DecodeError::TooLarge } else { error })
 }
 
-/// Runs `decode` as [`decoding_request`] does, but with a limit of `bytes_max` and cheaper containers.
+/// Runs `decode`, and limits the memory of the decoded values to `bytes_max`. It counts less for lists and maps than [`decoding_request`]
+/// does.
 ///
-/// Elements of lists that own no allocation, such as numbers, are not charged, because [`EXPANSION_FREE`](crate::EXPANSION_FREE) bounds
-/// their memory. A map is charged only for its entries.
+/// List elements that own no allocation, such as numbers, do not count, because [`EXPANSION_FREE`](crate::EXPANSION_FREE) bounds their
+/// memory. A map counts only with its entries.
 #[inline]
 pub fn decoding_message<T>(bytes_max: usize, decode: impl FnOnce() -> T) -> T {
     let _restore = (Scoped::set(&LEFT, bytes_max), Scoped::set(&PLAIN_IS_FREE, ()));
@@ -72,7 +75,8 @@ pub(super) fn plain_is_free() -> bool {
     PLAIN_IS_FREE.get().is_some()
 }
 
-/// Counts memory towards the limit of the current request, if there is one.
+/// Subtracts `bytes` from the memory that the request being decoded on this thread may still take, and fails if that is exceeded. It does
+/// nothing if no limit is set.
 #[inline]
 pub(crate) fn charge(bytes: usize) -> Result<(), DecodeError> {
     if let Some(left) = LEFT.get() {
@@ -84,7 +88,8 @@ pub(crate) fn charge(bytes: usize) -> Result<(), DecodeError> {
     Ok(())
 }
 
-/// Charges the size of a structure. It may be behind a pointer, so the size of its container's element need not include it.
+/// Counts the size of `T` against the memory limit of the request being decoded. `T` may be boxed, so the size of the list element that
+/// holds it need not include it.
 #[inline]
 pub(crate) fn charge_struct<T, E: serde::de::Error>() -> Result<(), E> {
     charge(size_of::<T>()).map_err(|error| E::custom(error.wire_text()))

@@ -1,6 +1,6 @@
-//! Chooses the form in which a visitor gets a key or an untyped string.
+//! Chooses whether a serde visitor gets a map key, or a string for which it has named no type, as text or as bytes.
 //!
-//! The dialect has one form for strings and byte strings, and Go's rules for keys are narrower than serde's. Serde does not report
+//! Consul's MessagePack encodes strings and byte strings alike, and Go's rules for keys are narrower than serde's. Serde does not report
 //! what a visitor accepts, so the choice depends on the visitor's type. Every condition is a constant for a given visitor.
 
 use std::any::type_name;
@@ -12,14 +12,15 @@ use super::{Deserializer, Result, Text};
 use crate::buffered::is_buffer;
 
 impl<'de> Deserializer<'de> {
-    /// Reads a key for a zero-sized visitor, which serde has derived or a user has written. The visitors of `Wire` structures are not
-    /// zero-sized.
+    /// Reads a field name for a type that uses serde's derive or a handwritten `Deserialize`, and not this crate's `Wire` derive. The
+    /// caller recognizes such types by their zero-sized visitors.
     #[inline]
     pub(super) fn serde_key<V: Visitor<'de>>(&mut self, visitor: V) -> Result<V::Value> {
-        // This key belongs to a serde type, so Go's lenient rules end here. `deserialize_struct` has not cleared the flag if the type is an
-        // enum, or a structure with a flattened field, which serde reads as a map.
+        // This key belongs to a plain serde type, for which invalid UTF-8 and integer overflow are errors. `deserialize_struct` has not
+        // cleared `is_in_wire_struct` if the type is an enum, or a structure with a flattened field, which serde reads as a map.
         self.is_in_wire_struct = false;
-        // A structure with a flattened field keeps the key for that field, which may be a map with keys of any type.
+        // A key type that needs `Drop` shows that the struct has a `#[serde(flatten)]` field, for which serde buffers the unknown keys.
+        // That field may be a map with keys of any type, so do not require a string.
         if needs_drop::<V::Value>() {
             return self.any(visitor, Text::OrBytes);
         }
@@ -44,15 +45,17 @@ impl<'de> Deserializer<'de> {
     pub(super) fn visit_text_or_bytes<V: Visitor<'de>>(&self, raw: &'de [u8], visitor: V) -> Result<V::Value> {
         match std::str::from_utf8(raw) {
             Ok(text) => visitor.visit_borrowed_str(text),
-            // JSON has no byte strings.
+            // A `serde_json` value cannot hold bytes, so pass it text with the invalid UTF-8 replaced, or fail if decoding is strict.
             Err(_) if type_name::<V::Value>().starts_with("serde_json::") => self.visit_string(raw, visitor),
             Err(_) => visitor.visit_borrowed_bytes(raw),
         }
     }
 }
 
-/// Passes a number that is not negative, but was encoded in a signed form. Serde's buffer gets it as a `u8` or a `u32` if it fits, so that
-/// [`crate::Value`] can tell it from the unsigned forms, which arrive as `u64`.
+/// Passes a non-negative number that was encoded in a signed form to `visitor` as unsigned.
+///
+/// If serde is buffering the value (as for a flattened field), it gets a `u8` or a `u32` if that fits. [`crate::Value`] can then tell it
+/// from the unsigned forms, which arrive as `u64`.
 #[inline]
 pub(super) fn visit_non_negative<'de, V: Visitor<'de>>(value: u64, visitor: V) -> Result<V::Value> {
     match (u8::try_from(value), u32::try_from(value)) {

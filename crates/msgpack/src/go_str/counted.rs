@@ -12,7 +12,8 @@ use bytes::Bytes;
 use super::GoStr;
 use crate::UnknownFields;
 
-/// The discriminants leave 0 and 1 to the string's other forms, so that an empty string is all zeros.
+/// The reference-counted representations of a `GoStr`. The discriminants start at 2, which leaves 0 and 1 for inline and static strings, so
+/// that an empty `GoStr` is all zeros.
 #[derive(Clone)]
 #[repr(u8)]
 pub(super) enum Heap {
@@ -23,7 +24,7 @@ pub(super) enum Heap {
         len: u32,
     },
     Carrying(Arc<(GoStr, UnknownFields)>),
-    /// Takes the place of the value while it is dropped.
+    /// A placeholder that `Counted::release` swaps in, so that it can move the real value out and drop it.
     Released,
 }
 

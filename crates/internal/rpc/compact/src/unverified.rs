@@ -1,8 +1,9 @@
-//! Decodes a type that has no `Serialize`: the reply of a call by name, or a layer's view of an argument.
+//! Decodes a compact message into a type that has no `Serialize`, such as the reply to a method that is called by its name.
 //!
-//! Such a result cannot be compared with its message. That matters for a binary representation in serde's buffer: the buffer claims to
-//! be human-readable, so a type behind it may take the number of a `ByteSize` for something else. The only evidence is whether the type
-//! behaves alike when that part of the message is replaced.
+//! A message may carry a value in two representations, as a `ByteSize` has a readable text and a binary number. Without `Serialize`, the
+//! result cannot be encoded again to check that the right one was chosen. That matters where serde buffers values before it knows their
+//! types (flattened fields, untagged enums): the buffer claims to be human-readable, so the type may misread the binary number. This module
+//! therefore replaces such a value, decodes again, and checks whether the type behaves alike.
 use std::{cell::LazyCell, collections::BTreeMap};
 
 use serde::de::DeserializeOwned;
@@ -17,21 +18,26 @@ use crate::{
     reader::Head,
 };
 
-/// `[[true]]`. A `serde_json::Value` and an ignored field accept it, but hardly any type that interprets its value does.
+/// The encoding of `[[true]]`, which is substituted for a value to test whether the target type interprets that value.
+///
+/// A `serde_json::Value` and an ignored field accept it, but hardly any other type does.
 const UNFIT_PART: &[u8] = &[m::FIXLIST | 1, m::FIXLIST | 1, m::TRUE];
 
-/// Each field with a binary representation in serde's buffer costs one more decoding of its message. A message may have this many such
-/// fields, or more while all decodings together read at most [`PROBED_BYTES_MAX`].
+/// The maximum number of fields that are tested for being misread, each by decoding the whole message once more.
+///
+/// A test is needed for a field that has a binary representation and that serde buffers, as under `#[serde(flatten)]`. More fields are
+/// allowed while all decodings together read at most [`PROBED_BYTES_MAX`].
 const PROBED_FIELDS_MAX: usize = 64;
 const PROBED_BYTES_MAX: usize = 32 << 20;
 
 /// Decodes a message. Prefer [`decode_verified`](crate::decode_verified) for a type that has `Serialize`.
 ///
-/// A part gets its binary representation if its type asks whether the format is human-readable, or if the sender's type also reads the
-/// part from serde's buffer. A `serde_json::Value` gets the readable representation.
+/// The message may carry a value in both a readable and a binary representation, such as an IP address as text and as bytes. The binary one
+/// is used if the value's type asks whether the format is human-readable. It is also used if serde buffers the value (as for a flattened
+/// field or an untagged enum) both in `T` and in the sender's type. A `serde_json::Value` gets the readable one.
 ///
 /// # Errors
-/// As [`decode_verified`](crate::decode_verified), or `T` may have misread a value in serde's buffer.
+/// As [`decode_verified`](crate::decode_verified), or `T` may have misread the binary representation of a value that serde buffered.
 pub fn decode<T: DeserializeOwned>(message: &[u8], budget: Budget) -> Result<T, DecodeError> {
     let message = Opened::of(message)?;
     let (all, read) = (&message.alternatives, |chosen: &[_]| read::<T>(&message, chosen, budget, &Check::None));
@@ -39,7 +45,8 @@ pub fn decode<T: DeserializeOwned>(message: &[u8], budget: Budget) -> Result<T, 
         return read(all).result;
     }
     let readable = || if lacks_readable(all) { Err(Cause::NoReadableForm.into()) } else { read(&[]).result };
-    // Nobody has checked these alternatives, so they must not turn a failure into a result.
+    // The sender has not checked the binary representations that it has attached to this message. So fail if the readable representations
+    // do not decode, even if the binary ones would.
     if message.status == Status::Unchecked {
         readable()?;
     }
@@ -66,7 +73,8 @@ pub fn decode<T: DeserializeOwned>(message: &[u8], budget: Budget) -> Result<T, 
     if buffered.is_empty() {
         return read_with(&[]).result.or_else(|_| readable());
     }
-    // The number of discarded errors shows which variants of untagged enums were rejected, and which flattened options became `None`.
+    // Serde discards an error for each variant of an untagged enum that does not fit, and for each flattened option that becomes `None`. So
+    // if two decodings discard different numbers of errors, they have chosen differently.
     let refusals =
         |more: &[Alternative<'_>]| Some(read_with(more)).filter(|it| it.result.is_ok()).map(|it| it.refusals.count);
     let with_texts = refusals(&[]);
@@ -79,7 +87,8 @@ pub fn decode<T: DeserializeOwned>(message: &[u8], budget: Budget) -> Result<T, 
     exact.result.or_else(|_| readable())
 }
 
-/// Returns the `parts` whose readers interpret them, as `ByteSize` does. The others go to a `serde_json::Value`, or are ignored.
+/// Returns the message's values, among `parts`, that are decoded into a specific type such as `ByteSize`. The other values are ignored, or
+/// go to a `serde_json::Value`, which accepts anything.
 ///
 /// `is_unnoticed` decodes the message with the given replacements, and returns true if no type has refused one of them.
 fn interpreted_parts<'m>(
@@ -114,10 +123,14 @@ fn misread(message: &Opened<'_>, parts: &[Alternative<'_>]) -> DecodeError {
     places::error(Cause::BinaryInBuffer, message, offsets(parts))
 }
 
-/// Decodes a [settled](crate::settle) message as another of its readers does, whose [`offers_to`](crate::offers_to) is `offers`.
+/// Decodes a message into `T` so that `T` sees the same values as a second type that also decodes it, such as a handler's argument type.
+///
+/// The message must have passed through [`settle`](crate::settle), which fixes the representation (readable or binary) of each value.
+/// `offers` is [`offers_to`](crate::offers_to) for the second type, and reports how the values are presented to that type.
 ///
 /// # Errors
-/// As [`decode_verified`](crate::decode_verified), or `T` would misread from serde's buffer what the other reader takes directly.
+/// As [`decode_verified`](crate::decode_verified). It also fails if `T` would misread a binary value because serde buffers it (as for a
+/// flattened field), while the second type reads it directly.
 pub fn decode_like<T: DeserializeOwned>(
     message: &[u8],
     budget: Budget,
@@ -131,8 +144,9 @@ pub fn decode_like<T: DeserializeOwned>(
     if result.is_err() || !(0..buffered_at.len()).any(is_doubtful) {
         return result;
     }
-    // A binary representation in the buffer is harmless if the type ignores the part, or if it can tell that representation from the
-    // text and accepts both. In either case the type must behave alike with these replacements.
+    // Serde has buffered some binary values, and its buffer claims to be human-readable, so `T` may have misread them. That is harmless if
+    // `T` ignores such a value, or accepts both its binary and its text form. To test this, decode again with the text or a dummy in place
+    // of each such value, and require that `T` behaves alike.
     let is_text = |mut value: &[u8]| matches!(Head::read(&mut value), Ok(Head::Str(_)));
     let mut replaced = opened.alternatives.clone();
     for (_, part) in replaced.iter_mut().enumerate().filter(|(index, _)| is_doubtful(*index)) {

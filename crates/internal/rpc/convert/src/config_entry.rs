@@ -63,7 +63,8 @@ macro_rules! kinds {
     };
 }
 
-/// Copies the name from the outer message into the entry. A kind with only one entry (`alone`) has no name.
+/// Copies a config entry's name from its protobuf message into the decoded structure. `alone` drops the name instead, for a kind of config
+/// entry that exists only once, such as `mesh`.
 macro_rules! named {
     (named $entry:ident $name:ident) => {
         $entry.name = Mirror::from_proto($name)?

@@ -1,7 +1,7 @@
 //! Macros that generate the conversions between Rust structures or enums and their protobuf messages.
 
-/// Defines the conversions between a structure and its message, in both directions. Every field of both must be named: a new field on
-/// either side does not compile until it is added here.
+/// Defines the conversions between a Rust structure and its protobuf message, in both directions. Every field of both must be named: a new
+/// field on either side does not compile until it is added here.
 ///
 /// The first list has the fields with the same name on both sides. `renamed` fields have another name in the message.
 /// `never_nil` fields are lists of strings or numbers that convert back as empty instead of nil. `lost` fields exist
@@ -48,7 +48,7 @@ macro_rules! mirror {
 }
 pub(crate) use mirror;
 
-/// Defines the conversion of enums that messages carry as text.
+/// Defines the conversions between Rust enums and the `string` fields in which protobuf messages carry them.
 macro_rules! words {
     ($($set:ty),+ $(,)?) => {$(
         impl $crate::Mirror<String> for $set {

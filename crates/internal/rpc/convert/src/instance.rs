@@ -32,7 +32,7 @@ static NO_PROXY: LazyLock<EncodedDefault<ConnectProxyConfig>> =
 static NO_DEFINITION: LazyLock<EncodedDefault<HealthCheckDefinition>> =
     LazyLock::new(EncodedDefault::new::<pbservice::HealthCheckDefinition>);
 
-/// Appends the fields of an instance's message.
+/// Encodes a service instance as the protobuf message `pbservice.CheckServiceNode`, and appends it to `out` without a length prefix.
 ///
 /// # Errors
 /// As [`Mirror::to_proto`]. `out` then ends with a part of the message.

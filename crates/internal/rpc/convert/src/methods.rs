@@ -20,7 +20,7 @@ pub enum AnyMethod {
 }
 
 impl AnyMethod {
-    /// Properties that methods of both systems have.
+    /// Returns the properties that both net/rpc and gRPC methods have, such as the name.
     pub const fn row(self) -> &'static MethodRow {
         match self {
             Self::NetRpc(row) => row,
@@ -33,7 +33,7 @@ impl AnyMethod {
         self.row().name
     }
 
-    /// The gRPC row, with the properties that only gRPC has; `None` for a net/rpc method.
+    /// Returns the method's entry in the table of gRPC methods, which has the gRPC-only properties. It is `None` for a net/rpc method.
     pub const fn grpc(self) -> Option<&'static GrpcRow> {
         match self {
             Self::NetRpc(_) => None,
@@ -42,7 +42,7 @@ impl AnyMethod {
     }
 }
 
-/// Every method of both systems: net/rpc by name, then gRPC, public before private, by path.
+/// Returns all of Consul's methods: first net/rpc, sorted by name, then the public gRPC API and then the private one, sorted by path.
 pub fn all() -> impl Iterator<Item = AnyMethod> + Clone {
     NETRPC.iter().map(AnyMethod::NetRpc).chain(grpc::all().map(AnyMethod::Grpc))
 }

@@ -156,7 +156,7 @@ impl Mirror<Bytes> for Option<Bytes> {
     }
 }
 
-/// Defines the conversion of numbers and booleans, which fails out of range.
+/// Defines the conversions between the number or boolean type of a Rust field and its protobuf type. They fail if a value does not fit.
 macro_rules! plain {
     ($($ours:ty => $theirs:ty,)+) => {$(
         impl Mirror<$theirs> for $ours {

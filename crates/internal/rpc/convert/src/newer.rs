@@ -31,7 +31,7 @@ struct Port {
     is_default: bool,
 }
 
-/// A partial `CheckServiceNode` with only the fields that lead to the ports.
+/// A partial protobuf `CheckServiceNode`, for decoding only the service's named ports, which the generated type has no field for.
 #[derive(Message)]
 struct Instance {
     #[prost(message, optional, tag = "2")]

@@ -16,7 +16,7 @@ use prost::Message;
 
 use crate::{ConvertError, Mirror, Reason};
 
-/// Defines the conversions between types that hold an encoded protobuf message and the decoded messages.
+/// Defines the conversions between a wrapper around encoded protobuf bytes (left of `=>`) and the decoded prost message (right of it).
 macro_rules! raw {
     ($($raw:ident => $message:ty,)+) => {$(
         impl Mirror<$message> for $raw {

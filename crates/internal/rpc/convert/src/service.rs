@@ -84,7 +84,7 @@ impl Mirror<pbservice::HeaderValue> for List<GoStr> {
 
 mirror!(CheckServiceNode => pbservice::CheckServiceNode { node, service, checks });
 
-/// The message holds only the index of the query's metadata.
+/// The protobuf message has no field for `query_meta` except its `index`, so the rest of that metadata is lost.
 impl Mirror<pbservice::IndexedCheckServiceNodes> for IndexedCheckServiceNodes {
     fn to_proto(&self) -> Result<pbservice::IndexedCheckServiceNodes, ConvertError> {
         let nodes = self.nodes.to_proto().map_err(|error| error.within("nodes"))?;

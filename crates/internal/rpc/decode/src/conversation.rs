@@ -35,7 +35,7 @@ pub(crate) struct Conversation {
     begins: Begins,
     /// The bytes of each direction, buffered until the connection's protocol is detected.
     early: [BytesMut; 2],
-    /// For each direction, the search for the next message if the recording begins in the middle of one.
+    /// For each direction, the state of the search for the first complete message, if the captured bytes begin in the middle of a message.
     resync: [Option<Resync>; 2],
     layer: Option<Box<Layer>>,
     /// Time of the last event on this connection.
@@ -46,7 +46,7 @@ pub(crate) struct Conversation {
 #[derive(Debug)]
 struct Resync {
     passed: u64,
-    /// The first bytes, which are kept for the error message in case no message is found.
+    /// The first bytes that were searched. The error text shows them if the search finds no complete message.
     first: Vec<u8>,
 }
 
@@ -209,8 +209,8 @@ enum Detection {
 
 /// Detects the protocol from the first bytes of a connection, as a server does. `last` is true if no more bytes will arrive.
 fn by_bytes(bytes: &[u8], last: bool) -> Detection {
-    // A server decides on the first byte if it can. The decoder can afford to wait for more, so that it can name a
-    // foreign protocol such as HTTP/1.
+    // A Consul server selects the protocol from the first byte if it can. This decoder can afford to wait for more bytes, so that it can
+    // name a foreign protocol such as HTTP/1.
     if !last && ForeignProtocol::may_become(bytes) {
         return Detection::NotYet;
     }

@@ -40,7 +40,7 @@ impl Decoder {
         self.begin(conn, at, None, Begins::Anywhere);
     }
 
-    /// Does the same as [`Decoder::open_excerpt`], with the addresses of client and server if they are known.
+    /// Starts decoding an excerpt of a connection, which may begin with any message. `between` is the addresses of its client and server.
     pub(crate) fn open_copy(&mut self, conn: ConnId, at: Duration, between: Option<(SocketAddr, SocketAddr)>) {
         self.begin(conn, at, between, Begins::Anywhere);
     }

@@ -15,7 +15,7 @@ pub struct ConnId(pub u64);
 pub enum Direction {
     /// From the client, which opened the connection.
     ToServer,
-    /// From the server, which accepted it.
+    /// From the server, which accepted the connection, to the client.
     ToClient,
 }
 
@@ -55,11 +55,11 @@ pub enum EventKind {
     },
     /// The connection's route, which is the protocol that its first bytes select, has been detected.
     Route {
-        /// The route's label in the table of `proconsul-mux`, or `tls` if the connection begins with a TLS handshake.
+        /// A short name of the detected protocol, such as `rpc`, `raft` or `http2`. It is `tls` if the connection begins with a handshake.
         label: &'static str,
         /// A short description of the protocol that the connection carries.
         carries: &'static str,
-        /// True if the recording lacks the bytes that select the route, so that it was guessed from the content.
+        /// True if the protocol was guessed from the content, because the recording lacks the connection's first bytes, which select it.
         guessed: bool,
     },
     /// One direction has ended if the event has a direction. Otherwise the whole connection has.
@@ -81,7 +81,7 @@ pub enum EventKind {
     Unanswered {
         /// The method.
         method: String,
-        /// Its sequence number.
+        /// The sequence number of the unanswered request.
         seq: u64,
         /// Time since the request.
         waited: Duration,
@@ -92,7 +92,7 @@ pub enum EventKind {
     Raft {
         /// The call that it belongs to.
         call: RaftCall,
-        /// Its content.
+        /// The encoded Raft request or reply.
         body: Body,
         /// `None` for a request; for a reply, its error, and the time since its request.
         reply: Option<(Option<String>, Option<Duration>)>,
@@ -101,7 +101,7 @@ pub enum EventKind {
     RaftEntry {
         /// Index in the log.
         index: u64,
-        /// Term it was made in.
+        /// The Raft term in which the log entry was created.
         term: u64,
         /// Raft's own type: `command`, `noop`, `barrier`, `configuration`.
         kind: Cow<'static, str>,
@@ -114,7 +114,7 @@ pub enum EventKind {
     Snapshot {
         /// True for the reply, and false for the request.
         reply: bool,
-        /// Its content.
+        /// The encoded snapshot request or reply, without the archive that may follow it.
         body: Body,
         /// Time since the request, for a reply.
         took: Option<Duration>,
@@ -130,11 +130,11 @@ pub enum EventKind {
     },
     /// An HTTP/2 frame.
     Http2 {
-        /// Its type.
+        /// The HTTP/2 frame type, such as `DATA` or `HEADERS`.
         kind: Http2Kind,
-        /// Its flags.
+        /// The flags in the frame's header.
         flags: u8,
-        /// Length of its content.
+        /// The length of the HTTP/2 frame's payload in bytes.
         length: u32,
     },
     /// A gRPC call begins.
@@ -164,24 +164,24 @@ pub enum EventKind {
     Tls(TlsRecord),
     /// Bytes of a protocol that is not decoded.
     Opaque {
-        /// Name of the protocol.
+        /// The name of the protocol that is not decoded, such as `WAN gossip packets`.
         of: &'static str,
         /// Number of bytes.
         bytes: u64,
     },
     /// Bytes that are missing in the recording.
     Lost {
-        /// Number of bytes.
+        /// The number of bytes that are missing in the recording.
         bytes: u64,
     },
     /// The rest of a message whose beginning is missing in the recording.
     Tail {
-        /// Number of bytes.
+        /// The number of bytes that were skipped to reach the next complete message.
         bytes: u64,
     },
-    /// Invalid bytes. This direction of the stream or connection has no further events.
+    /// Bytes that are invalid, or a connection or stream beyond the decoder's limits. The affected bytes are not decoded further.
     Trouble {
-        /// The reason.
+        /// A description of what is wrong with the bytes.
         why: String,
         /// Offset in this direction of the stream or connection, from 0.
         offset: u64,
@@ -208,9 +208,9 @@ pub struct Message {
 pub struct Body {
     /// Consul's name of the type, or the full name of a protobuf message; empty if unknown.
     pub type_name: &'static str,
-    /// Its encoding.
+    /// The format of `bytes`, such as msgpack or protobuf.
     pub encoding: Encoding,
-    /// The bytes.
+    /// The message body, still encoded.
     pub bytes: Bytes,
 }
 
@@ -232,7 +232,7 @@ impl Body {
     }
 }
 
-/// Encoding of content.
+/// The serialization format of a recorded message body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Encoding {
     /// There is no content.
@@ -275,7 +275,7 @@ impl RaftCall {
         })
     }
 
-    /// Its name.
+    /// Returns the name of the Raft RPC, such as `AppendEntries`.
     pub const fn name(self) -> &'static str {
         match self {
             Self::AppendEntries => "AppendEntries",

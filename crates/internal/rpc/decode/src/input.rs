@@ -41,7 +41,7 @@ impl Default for Options {
     }
 }
 
-/// Output of a reader.
+/// One result of reading a recording of network traffic: a decoded event, or a note for the user.
 #[derive(Clone, Debug)]
 pub enum Item {
     /// An event on a connection.
@@ -64,7 +64,7 @@ pub enum InputError {
 /// Format of a recording.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Form {
-    /// Bytes as text.
+    /// A text file that shows the recorded bytes, such as a hex dump or tshark's JSON.
     Hex,
     /// A cassette, in which this project's tests record connections: one line of JSON for each chunk of bytes.
     Cassette,

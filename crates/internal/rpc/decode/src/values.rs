@@ -17,7 +17,7 @@ pub(crate) struct Values {
     scanner: Scanner,
     /// Number of buffered bytes that the msgpack scanner has already examined.
     scanned: usize,
-    /// Number of bytes that have been taken out.
+    /// The total number of bytes that have been consumed from the front of `held`, which is its offset in the stream.
     taken: u64,
 }
 

@@ -39,7 +39,7 @@ impl Tally {
         }
     }
 
-    /// Prints the calls of each server since the last line, and returns them.
+    /// Prints one line with a bar for each server, showing how many calls it has served since the previous line. Returns those counts.
     pub(crate) fn print_line(&self, event: &str) -> [usize; NAMES.len()] {
         let served = self.recent.each_ref().map(|calls| calls.swap(0, Relaxed));
         let all = served.iter().sum::<usize>().max(1);

@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 const BATCH_BYTES_MIN: usize = 16 << 10;
 /// The maximum size of a batch, which is the data that a connection hands to its socket at once.
 const BATCH_BYTES_MAX: u32 = 512 << 10;
-/// Time that a batch may wait for the socket without counting as slow.
+/// If a batch of output waits longer than this for the socket to accept it, the link counts as slow and the batch size drops to its
+/// minimum.
 const WAIT_MAX: Duration = Duration::from_millis(10);
 
 /// The size of a connection's next batch of data. The owner of the socket reports each write.
@@ -36,7 +37,7 @@ impl BatchSize {
         Self { bytes, limit: bytes, waiting: None }
     }
 
-    /// Returns the size of a batch in bytes.
+    /// Returns how many bytes of data the connection should hand to its socket at once.
     #[inline]
     pub fn bytes(&self) -> usize {
         self.bytes as usize

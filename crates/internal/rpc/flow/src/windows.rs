@@ -4,11 +4,13 @@ use std::time::{Duration, Instant};
 
 use crate::{BUDGET_BYTES, REMEMBERED_BYTES_MAX, WINDOW_BYTES_MAX, flight::FirstFlight, rule::resized};
 
-/// Reads are measured in steps of this size, so that small calls need neither a clock nor any state.
+/// A stream's read rate, from which its receive window is sized, is measured in steps of this size. Small calls thus need no clock or
+/// state.
 const STEP_BYTES: u32 = 16 * 1024;
-/// Shortest round trip for which streaming calls are measured. Below it, even the smallest initial window carries a
-/// gigabyte a second. A unary reply is still measured, as if the round trip were this long, because each window update
-/// that it needs costs both sides a wake-up.
+/// The shortest round-trip time at which the receive windows of streaming calls adapt to their read rate.
+///
+/// Below it, even the smallest initial window carries a gigabyte a second. A unary reply's window still adapts, as if the round trip were
+/// this long, because each window update that it needs costs both sides a wake-up.
 const ROUND_TRIP_MICROS_MIN: u32 = 250;
 /// Round trips are capped at this value. A longer one is assumed to come from a queue on a slow link, and larger
 /// windows would only lengthen that queue.
@@ -17,12 +19,12 @@ const UNKNOWN: u32 = u32::MAX;
 /// A measurement of a slow reader's rate ends after this many round trips, but no sooner than [`SAMPLE_TIME_MIN`].
 const SAMPLE_ROUND_TRIPS: u32 = 4;
 const SAMPLE_TIME_MIN: Duration = Duration::from_millis(500);
-/// The memory that is reserved for streams whose measured rates need larger windows.
+/// The part of a connection's memory budget for receive windows that is kept for streams whose measured read rates need larger windows.
 ///
-/// The minimum window [`Progress::least`] applies only while this much is left of both the connection's budget and
-/// [`Progress::allowance`].
+/// A window is raised to the caller's minimum size ([`Progress::least`]) only while this much is left, both of that budget and of the
+/// server's limit on window growth ([`Progress::allowance`]).
 const RESERVED_BYTES: usize = BUDGET_BYTES / 2;
-/// The capacity, in streams, that a connection's list of measured streams keeps while it is empty.
+/// When a connection's last large transfer ends, its vector of per-stream rate measurements is shrunk to this capacity.
 const IDLE_CAPACITY: usize = 4;
 
 /// The sizes of the receive windows of one connection's streams.
@@ -56,7 +58,7 @@ pub struct ReceiveWindows {
 pub struct Progress {
     /// The stream's identifier.
     pub stream: u32,
-    /// The bytes that were read, as [`ReceiveWindows::measurable`] has returned them.
+    /// The number of bytes that were read, rounded to steps of 16 KiB by [`ReceiveWindows::measurable`].
     pub bytes: u32,
     /// The size of a window that has not grown.
     pub initial: u32,
@@ -64,7 +66,8 @@ pub struct Progress {
     pub outstanding: u32,
     /// The unread bytes of the whole connection.
     pub unread: usize,
-    /// The upper limit for [`ReceiveWindows::promised`], which a server derives from its available memory.
+    /// The limit on the flow-control credit that all the connection's streams may grant beyond their initial windows. A server derives it
+    /// from its available memory.
     pub allowance: usize,
     /// True if the bytes belong to one message that is sent and read without pauses. A low rate then shows that the
     /// link is slow, and not the application.
@@ -84,12 +87,13 @@ pub struct Progress {
 
 #[derive(Debug, Default)]
 struct Transfers {
-    /// Sorted by stream ID. The connection's limit on streams also limits this list.
+    /// The read-rate measurements of the connection's streams, sorted by stream ID. The limit on concurrent streams also limits this list.
     streams: Vec<Transfer>,
-    /// The largest receive window that a stream of this connection has needed. Later streams grow to it in one step,
-    /// and slow replies lower it.
+    /// The largest size to which a receive window on this connection has grown. Later streams grow to it in one step. It is lowered when a
+    /// reply arrives too slowly for its window.
     learnt: u32,
-    /// The window that suffices for the first round trip of a reply. `None` until a reply has been measured.
+    /// The receive window that lets a reply flow without a stall until its first window update, as measured on an earlier reply. It is
+    /// `None` until then.
     sufficient: Option<u32>,
     /// The total bytes by which the streams' windows exceed their initial size. `promised` is the corresponding total
     /// of the credit that the peer holds.
@@ -112,7 +116,7 @@ struct Transfer {
     has_limited: bool,
     sample_bytes: u32,
     sample_began: Instant,
-    /// Set only for a reply, and only during its first round trip.
+    /// Counts the bytes that arrive within one round-trip time of a reply's first read. It is `None` afterwards, and for streaming calls.
     first_flight: Option<FirstFlight>,
 }
 
@@ -143,7 +147,8 @@ impl ReceiveWindows {
         transfers.find(stream).map_or(initial, |place| transfers.streams[place].size(initial))
     }
 
-    /// Returns the window to grant a response in advance. `unread` is the number of unread bytes on the connection.
+    /// Returns the receive window with which a new response should start, based on earlier transfers. `unread` is the number of unread
+    /// bytes on the connection.
     #[inline]
     pub fn remembered(&self, initial: u32, unread: usize) -> u32 {
         match &self.transfers {
@@ -160,10 +165,12 @@ impl ReceiveWindows {
         self.transfers.as_ref().map_or(0, |transfers| transfers.promised)
     }
 
-    /// Returns the number of bytes to [record](Self::record) for a read, or `None` if the read is not measured.
+    /// Rounds a read of `read` bytes to steps of 16 KiB, for the rate measurement in [`record`](Self::record). Returns `None` if there is
+    /// nothing to record.
     ///
-    /// `outstanding` is [`Progress::outstanding`] after the read. It falls with each read, and this function counts the
-    /// multiples of 16 KiB that it crosses. That adds up small reads without a counter for each stream.
+    /// `outstanding` is the stream's unread bytes plus the peer's remaining credit, after the read. Each read lowers it, and counts as one
+    /// step for each multiple of 16 KiB that it passes. That adds up small reads without a counter for each stream. Nothing is recorded
+    /// while the round-trip time is unknown, or for a streaming call if that time is very short.
     #[inline]
     pub fn measurable(&self, read: u32, outstanding: u32, is_reply: bool) -> Option<u32> {
         if !self.knows_round_trip() || self.round_trip_micros < ROUND_TRIP_MICROS_MIN && !is_reply {
@@ -173,7 +180,8 @@ impl ReceiveWindows {
         (steps > 0).then(|| steps.saturating_mul(STEP_BYTES))
     }
 
-    /// Adds a read to its stream's sample, and resizes the stream's window when the sample is complete.
+    /// Adds a read to the measurement of its stream's read rate. Once enough bytes or time have been measured, it resizes the stream's
+    /// receive window.
     pub fn record(&mut self, progress: Progress) {
         let round_trip = Duration::from_micros(self.round_trip_micros.max(ROUND_TRIP_MICROS_MIN).into());
         self.transfers.get_or_insert_default().record(progress, round_trip);
@@ -209,8 +217,8 @@ impl Transfers {
                     first_flight: progress.is_reply.then(|| FirstFlight::new(now)),
                 };
                 self.streams.insert(place, transfer);
-                // One read gives no rate. But if it consumed half of the window or more, the second read is a round
-                // trip away, so grow now to the size that earlier streams needed.
+                // This is the stream's first read, so its rate is unknown. But if the read consumed half of the receive window or more, the
+                // second read is a round trip away. So grow the window now, to the size that earlier streams on this connection reached.
                 if bytes >= initial / 2 {
                     self.resize(place, self.learnt, progress, round_trip);
                 }
@@ -226,31 +234,32 @@ impl Transfers {
         transfer.has_limited |= is_used_up || transfer.growth > 0;
         transfer.sample_bytes = transfer.sample_bytes.saturating_add(bytes);
         let (size, elapsed) = (transfer.size(initial), now.saturating_duration_since(transfer.sample_began));
-        // A sample covers a quarter of a grown window, so only one sample in four includes the sender's wait for a
-        // window update.
+        // Keep measuring the read rate until a quarter of the current window (at least half of the initial one) has been read, or the time
+        // is up. Only one measurement in four then includes the sender's wait for a window update.
         if transfer.sample_bytes < (size / 4).max(initial / 2) && elapsed < sample_time(round_trip) {
             return;
         }
         let least = if is_ample && transfer.has_limited && transfer.read_bytes >= initial { least } else { 0 };
         let wanted = resized(size, transfer.sample_bytes, elapsed, round_trip).max(least);
         (transfer.sample_bytes, transfer.sample_began) = (0, now);
-        // A slow reply shows that the link has become slower. Lower the remembered size, by at most half for each
-        // sample.
+        // A slow reply shows that the link has become slower. So lower `learnt`, the window size to which later streams jump, by at most
+        // half for each measurement.
         if wanted < size && progress.is_reply {
             self.learnt = self.learnt.min(wanted.max(self.learnt / 2));
         }
         self.resize(place, if wanted > size { wanted.max(self.learnt) } else { wanted }, progress, round_trip);
     }
 
-    /// Resizes a window to `wanted`, as far as the budget allows. One step takes at most half of the remaining budget.
+    /// Resizes a stream's receive window to `wanted`, as far as the connection's memory budget allows. One call takes at most half of what
+    /// is left of that budget.
     fn resize(&mut self, place: usize, wanted: u32, progress: Progress, round_trip: Duration) {
         let Transfer { growth: before, promised, .. } = self.streams[place];
         let wanted = wanted.saturating_sub(progress.initial);
         if wanted > 0 && self.budget_left(progress) / 2 <= wanted.saturating_sub(before) as usize {
             self.reclaim_idle(progress.now, 2 * sample_time(round_trip));
         }
-        // With the budget exhausted, the stream gives back half of its growth. Otherwise it leaves half of the
-        // remaining budget to the other streams.
+        // `growth` is how far the window exceeds its initial size. If the connection's memory budget is exhausted, halve it. Otherwise
+        // leave at least half of the remaining budget to the other streams.
         let growth = match self.room(progress) {
             0 => wanted.min(before / 2),
             left => wanted.min(before + (left / 2) as u32),

@@ -40,7 +40,7 @@ use crate::{
 
 /// Request data stays in its stream while this many bytes of output are unwritten.
 ///
-/// The first frame of a request is exempt. A smaller [batch](Session::set_batch_bytes) lowers this limit.
+/// The first frame of a request is exempt. [`Session::set_batch_bytes`] can set another limit, to suit the speed of the socket.
 pub const BACKLOG_BYTES_STOP_DATA: usize = 128 * 1024;
 /// No new stream is started while this many bytes of output are unwritten.
 pub const BACKLOG_BYTES_STOP_OPENING: usize = 512 * 1024;
@@ -96,9 +96,10 @@ pub struct Session {
     /// The stream and the position of the latest `DATA` frame in the output. If the request ends there, `END_STREAM` is
     /// set on that frame, which saves an empty frame.
     last_data: Option<(u32, usize)>,
-    /// See [`REPLY_BYTES_MAX`].
+    /// The bytes of acknowledgements and window updates in the output that the server's frames have caused. [`REPLY_BYTES_MAX`] limits
+    /// them.
     reply_bytes: usize,
-    /// See [`WORK_BYTES_PER_RECEIVE`].
+    /// The work done in the current call of `receive`, counted as decoded header bytes. That call returns at [`WORK_BYTES_PER_RECEIVE`].
     work_bytes: usize,
     reader: frame::Reader,
     partial_block: Option<Box<PartialBlock>>,
@@ -107,8 +108,10 @@ pub struct Session {
     streams: HashMap<u32, Box<Stream>>,
     /// The streams whose headers have not been sent, oldest first.
     queued: VecDeque<u32>,
-    /// The medium-sized requests that give their round-robin turns to the oldest of them ([`Stream::pools_turns`]),
-    /// oldest first. Some of them may have finished or closed since.
+    /// The streams whose requests have only a few frames left to send, oldest first.
+    ///
+    /// The first of them sends whenever any of them is scheduled, so that they complete one after another. Some may have finished or closed
+    /// since.
     pooled: VecDeque<u32>,
     next_stream: u32,
     /// The highest ID of a stream whose headers have been handed out for writing. The server cannot know of a later
@@ -120,7 +123,7 @@ pub struct Session {
     resets: Resets,
     request_header_bytes_max: u32,
     send_flow: SendFlow,
-    /// See [`set_batch_bytes`](Self::set_batch_bytes).
+    /// Request data is moved into the output only while the output is shorter than this, so that a new call does not wait behind much data.
     batch_bytes: usize,
     receive_window: ReceiveWindow,
     windows: Windows,
@@ -144,8 +147,8 @@ struct Stream {
     request_trailers: Option<Box<HeaderMap>>,
     /// True if the writer has finished and the unsent data needs more than one frame, but only a few.
     ///
-    /// Such a stream gives its round-robin turns to the oldest stream of this kind, so that they complete one after
-    /// another; see the module `send`.
+    /// When the round-robin scheduler picks such a stream, the oldest stream of this kind sends a frame in its place. These requests thus
+    /// complete one after another instead of being interleaved.
     pools_turns: bool,
     /// True once the server has sent a window update for the stream, which shows that it is reading the request.
     is_being_read: bool,
@@ -162,8 +165,7 @@ struct Stream {
 
 #[derive(Debug, PartialEq, Eq)]
 enum State {
-    /// The stream's header block has not been sent. It waits for the driver, or until the server's limit on streams
-    /// allows it.
+    /// The stream's header block has not been sent. It waits until `take_output` is called and the server's limit on streams allows it.
     Queued(Vec<u8>),
     Open,
     Closed,

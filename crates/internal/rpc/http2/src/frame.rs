@@ -72,8 +72,10 @@ pub mod setting {
     /// With the value [`MARKS_REFUSALS_ON`], the server promises that the metadata `proconsul-not-run` comes only from
     /// the server itself, and never from a handler. The client can then trust that such a call has not run.
     pub const MARKS_REFUSALS: u16 = 0xf0c5;
-    /// The value that turns [`MARKS_REFUSALS`] on. It is distinctive, in case another implementation uses the same
-    /// identifier.
+    /// The value of the private setting [`MARKS_REFUSALS`] by which a server promises that only it, and no handler, marks a call as not
+    /// run.
+    ///
+    /// The value is distinctive, in case another HTTP/2 implementation uses the same setting number for something else.
     pub const MARKS_REFUSALS_ON: u32 = u32::from_be_bytes(*b"mark");
 }
 
@@ -134,7 +136,7 @@ impl Violation {
     }
 }
 
-/// Frame of the peer, without its padding.
+/// A frame from the peer, without its padding.
 #[derive(Clone, Copy, Debug)]
 pub enum Frame<'a> {
     /// A part of a body.

@@ -26,7 +26,7 @@ const INVALID: Violation = Violation::new(ErrorCode::Compression, "a header bloc
 /// `SETTINGS_HEADER_TABLE_SIZE` expects the next header block to confirm a size within its limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum EncoderTable {
-    /// The peer allows the protocol's initial size, so there is nothing to confirm.
+    /// The peer allows HPACK's default dynamic table size of 4,096 bytes, so no size update has to be sent.
     #[default]
     Initial,
     /// The peer has lowered its limit, so the next block begins with a size update to 0.
@@ -42,7 +42,7 @@ impl EncoderTable {
         }
     }
 
-    /// Appends what has to precede the fields of a block.
+    /// Begins a header block with an HPACK dynamic table size update to 0, if the peer has lowered its limit and still awaits that update.
     #[inline]
     pub fn begin_block(&mut self, block: &mut Vec<u8>) {
         if *self == Self::MustShrink {
@@ -121,7 +121,8 @@ impl Decoder {
     }
 }
 
-/// Takes an integer whose first byte has its bits under `mask`. `None`: it is cut off, or has more than five bytes.
+/// Reads an HPACK integer (RFC 7541, 5.1) from the front of `block`. `mask` selects its prefix bits in the first byte. Returns `None` if it
+/// is cut off, or has more than five bytes.
 #[inline]
 fn integer(block: &mut &[u8], mask: u8) -> Option<usize> {
     let mut value = usize::from(block.split_off_first()? & mask);
@@ -138,7 +139,7 @@ fn integer(block: &mut &[u8], mask: u8) -> Option<usize> {
     None
 }
 
-/// Takes a string. Only a string in the Huffman code needs the buffer.
+/// Reads an HPACK string literal from the front of `block`. A Huffman-coded string is decoded into `buffer`, and any other is borrowed.
 #[inline]
 fn string<'t, 'b: 't>(block: &mut &'b [u8], buffer: &'t mut Vec<u8>) -> Option<&'t [u8]> {
     let is_huffman = block.first()? & 0x80 != 0;
@@ -148,7 +149,7 @@ fn string<'t, 'b: 't>(block: &mut &'b [u8], buffer: &'t mut Vec<u8>) -> Option<&
         return Some(bytes);
     }
     buffer.clear();
-    // The shortest code has five bits.
+    // The shortest Huffman code has five bits, which bounds the decoded length.
     buffer.reserve(length * 8 / 5);
     huffman::decode(bytes, buffer)?;
     Some(buffer)
@@ -156,7 +157,8 @@ fn string<'t, 'b: 't>(block: &mut &'b [u8], buffer: &'t mut Vec<u8>) -> Option<&
 
 /// Returns true if a block of this module's encoder stands for a header list of more than `limit` bytes.
 pub fn exceeds(block: &[u8], limit: u32) -> bool {
-    // No byte of this encoder stands for more than the field `:scheme: https`, so a small block need not be decoded.
+    // In this module's HPACK encoding, one byte expands to at most the size of the field `:scheme: https`. So a small block cannot exceed
+    // the limit, and need not be decoded.
     const EXPANSION_MAX: usize = ":scheme".len() + "https".len() + FIELD_OVERHEAD_BYTES;
     let mut left = limit as usize;
     let mut count = |name: &[u8], value: &[u8]| {

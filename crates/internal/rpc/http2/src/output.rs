@@ -79,8 +79,8 @@ impl Output {
 
     /// Removes the first `count` bytes, which have been written.
     pub fn advance(&mut self, mut count: usize) {
-        // First remove the written parts of the payloads, and subtract them from `count`. What remains of `count` is
-        // the number of bytes written from `frames`.
+        // The `count` written bytes came partly from `frames`, and partly from the large payloads that `shared` holds separately. Advance
+        // those payloads first, and subtract their bytes, so that `count` is then the number of bytes written from `frames`.
         self.shared.retain_mut(|(position, payload)| {
             let written = count.saturating_sub(*position).min(payload.len());
             payload.advance(written);

@@ -16,7 +16,9 @@ pub struct PeerSettings {
     pub streams_max: Option<u32>,
     /// `SETTINGS_MAX_HEADER_LIST_SIZE`, if the frame has it.
     pub header_bytes_max: Option<u32>,
-    /// The frame turns on [`setting::MARKS_REFUSALS`](crate::frame::setting::MARKS_REFUSALS).
+    /// True if the frame has proconsul's private setting [`MARKS_REFUSALS`](crate::frame::setting::MARKS_REFUSALS).
+    ///
+    /// With it, a server promises that only it, and no handler, marks a call as not run.
     pub marks_refusals: bool,
 }
 

@@ -30,7 +30,7 @@ pub(crate) enum Role {
     Bytes,
     /// A string that borrows from the input if possible.
     Text,
-    /// Written and read by the functions of a module.
+    /// Serialized by the functions `serialize` and `deserialize` of the module that `#[wire(with = "path")]` names.
     With(Path),
     /// An embedded structure, as in Go: its fields are encoded as if they were fields of the outer structure.
     Embed,
@@ -139,8 +139,9 @@ fn pascal_case(name: &str) -> String {
     name.trim_start_matches("r#").split('_').map(capitalised).collect()
 }
 
-/// Returns the role that a field's type implies. Byte strings need one because serde would encode them as lists, and
-/// `Cow<str>` because serde would copy it instead of borrowing.
+/// Returns how a field is encoded if it has no attribute, judging by its type.
+///
+/// Byte strings are special because serde would encode them as lists, and `Cow<str>` because serde would copy it instead of borrowing.
 pub(crate) fn role_of(ty: &Type) -> Role {
     match ty {
         Type::Reference(reference) if is_byte_slice(&reference.elem) => Role::Bytes,

@@ -17,8 +17,9 @@ pub(crate) struct Code {
     pub(crate) read: TokenStream,
 }
 
-/// Generates the code that depends on whether a field carries the structure's unknown fields. `read` is the expression that reads a
-/// structure without such a field.
+/// Generates the code that preserves a structure's unknown msgpack fields by attaching them to its string field marked `#[wire(carrier)]`.
+///
+/// `read` is the expression that decodes the known fields. It is returned unchanged if no field has that mark.
 pub(crate) fn code(name: &Ident, fields: &[FieldInfo<'_>], read: TokenStream) -> Code {
     let Some(FieldInfo { name: carrier, .. }) = fields.iter().find(|field| field.is_carrier) else {
         return Code { items: quote!(), write: quote!(), read };

@@ -107,7 +107,7 @@ fn transparent(input: &DeriveInput, ty: &syn::Type) -> TokenStream {
     }
 }
 
-/// A structure with named fields, or none.
+/// The input of the derive if it is a struct with named fields, or a unit struct.
 struct Structure<'a> {
     input: &'a DeriveInput,
     fields: Vec<FieldInfo<'a>>,
@@ -270,7 +270,8 @@ impl Structure<'_> {
         (!steps.is_empty()).then(|| quote!(#[inline] fn set_defaults(&mut self) { #(#steps)* }))
     }
 
-    /// Returns the implementation of `Precompiled`, for a structure that other crates can use and that is not generic.
+    /// Generates `impl Precompiled`, which makes the defining crate compile the structure's codec once for all dependent crates. Returns
+    /// `None` unless the structure is `pub` and not generic.
     fn precompiled(&self) -> Option<TokenStream> {
         let name = &self.input.ident;
         let applies = matches!(self.input.vis, Visibility::Public(_)) && self.input.generics.params.is_empty();

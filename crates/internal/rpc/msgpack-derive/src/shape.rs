@@ -68,7 +68,8 @@ fn step(field: &FieldInfo<'_>) -> TokenStream {
     step
 }
 
-/// Returns an expression for the function that returns a field's shape.
+/// Generates an expression of type `fn() -> Shape`, whose function describes the field's type at run time (bytes, text, a structure and so
+/// on).
 fn of_type(ty: &Type, role: &Role) -> TokenStream {
     match role {
         Role::Bytes if is_option(ty) => quote!(|| __p::Shape::Optional(|| __p::Shape::Bytes)),
@@ -79,7 +80,8 @@ fn of_type(ty: &Type, role: &Role) -> TokenStream {
     }
 }
 
-/// Returns an expression that is true if a field's type is a secret. Only a type that describes its own shape can be one.
+/// Generates a constant expression that is true if the field's type holds a secret, such as a token. It is always false for a field that is
+/// not encoded by its type's own `Serialize`.
 fn secrecy_of_type(ty: &Type, role: &Role) -> TokenStream {
     if matches!(role, Role::Plain) { quote!(<#ty as __p::Shaped>::IS_SECRET) } else { quote!(false) }
 }

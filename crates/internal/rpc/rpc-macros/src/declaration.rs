@@ -44,7 +44,9 @@ pub(crate) enum ErrorForm {
     Text,
     /// The error is serialized as a value of this type.
     Typed(Box<Type>),
-    /// The error is serialized as a value if the return type turns out to be a `Result`, which the macro cannot see through an alias.
+    /// The service has `typed_error`, but the method's return type may be an alias, so the compiler must decide whether it is a `Result`.
+    /// If it is, its error is sent serialized and not as text.
+    ///
     /// The tokens are the path `<Output as TypedHandlerOutput<…>>`.
     TypedIfResult(TokenStream),
 }

@@ -224,7 +224,7 @@ fn handler(service: &Ident, implementation: &Ident, client: &Ident, method: &Met
         ),
     };
     let constructor = Ident::new(constructor, at_output);
-    // A typed error loses its sources when it is converted, so it is tested for `NotLeader` first.
+    // Serializing a handler's error drops its `source()` chain, in which a `NotLeader` error may be. So look for `NotLeader` first.
     let convert = match method.error {
         ErrorForm::Text => convert,
         _ => quote_spanned!(at_output=> {

@@ -11,7 +11,8 @@ use proconsul_structs::{
 
 use crate::define::{mirror, numbers};
 
-// A source with L7 permissions has no action, which the protobuf enum cannot express. As in Consul, it becomes `Deny`.
+// An intention that has layer 7 permissions has no action of its own, which the protobuf enum cannot express. As in Consul, it becomes
+// `Deny`.
 numbers! {
     IntentionAction { Deny = Deny also ByPermissions, Allow = Allow }
     IntentionSourceType { Consul = Consul also Unset }

@@ -17,7 +17,8 @@ use crate::{ConnId, Decoder, Direction};
 /// Longest line that is read.
 pub const LINE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Line of a cassette.
+/// One line of a cassette, the JSON Lines file in which this project's tests record traffic. It has a chunk of a connection's bytes, or the
+/// start or end of a connection.
 #[derive(Debug, Deserialize)]
 struct Line {
     conn: u64,
@@ -60,7 +61,8 @@ pub(super) fn read(source: impl Read, each: &mut dyn FnMut(Item)) -> Result<Empt
     ))
 }
 
-/// Reads one line. `ended` has an entry for each connection seen so far, which says which of its directions have ended.
+/// Parses one JSON line of a test recording, and passes its bytes or event to `decoder`. `ended` has an entry for each connection seen so
+/// far, which says which of its directions have ended.
 fn line(text: &[u8], decoder: &mut Decoder, ended: &mut HashMap<u64, [bool; 2]>) -> Result<(), String> {
     let line: Line = serde_json::from_slice(text).map_err(|error| error.to_string())?;
     let at = Duration::try_from_secs_f64(line.ms / 1000.0).map_err(|_| format!("{} is no time", line.ms))?;

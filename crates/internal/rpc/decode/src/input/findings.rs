@@ -6,9 +6,9 @@ use crate::EventKind;
 /// The explanation to show to the user if a recording has produced no frame, call or message.
 #[derive(Debug)]
 pub(super) enum EmptyReason {
-    /// This explanation is used even if invalid bytes were reported.
+    /// An explanation of why nothing was decoded, which takes precedence over any error about invalid bytes.
     Certain(String),
-    /// This explanation is used unless invalid bytes were reported, whose error is more specific.
+    /// An explanation of why nothing was decoded. If invalid bytes were reported, their more specific error is shown instead.
     Fallback(String),
 }
 

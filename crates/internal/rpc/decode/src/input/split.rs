@@ -26,7 +26,7 @@ pub(super) struct DirectionSplitter {
 enum Protocol {
     #[default]
     Unknown,
-    /// All bytes are from one side.
+    /// The stream is not split: all its bytes are attributed to this one direction of the connection.
     One(Direction),
     /// Messages of net/rpc, one after another.
     Messages(MessageSplitter),

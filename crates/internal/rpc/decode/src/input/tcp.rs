@@ -57,7 +57,7 @@ struct PacketStats {
     cut: u64,
     /// Packets that begin with a TLS record of application data.
     tls: u64,
-    /// The number of segments between other ports, keyed by the lower of the two ports, which is probably the server's.
+    /// The number of TCP segments that involve none of the server's ports, keyed by the lower of their two ports, which probably listens.
     others: HashMap<u16, u64>,
 }
 
@@ -70,7 +70,7 @@ struct Connection {
     last: Duration,
 }
 
-/// State of one direction.
+/// The reassembly state of one direction of a TCP connection.
 #[derive(Debug, Default)]
 struct Half {
     /// Position of the next byte: its sequence number, unwrapped to 64 bits. `None` before the first segment.

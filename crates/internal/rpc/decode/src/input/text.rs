@@ -30,7 +30,7 @@ use crate::{ConnId, Decoder};
 
 pub(super) use tshark::is_of_tshark;
 
-/// Longest text that is read.
+/// The maximum size of a recording in a text format, such as a hex dump, which is read into memory whole.
 pub const TEXT_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
 /// Returns true if a file's beginning looks like text.
@@ -80,7 +80,7 @@ pub(super) fn read(
     })
 }
 
-/// Detects the format of a text, and parses it.
+/// Detects how a text file shows the recorded bytes (tshark's JSON, YAML, a hex dump, array literals or bare hex), and parses it.
 fn parse(text: &str) -> Result<Vec<Section>, String> {
     if is_of_tshark(text.as_bytes()) {
         return tshark::read(text);

@@ -6,7 +6,7 @@ use crate::{
     values::Values,
 };
 
-/// State of both directions, each a sequence of values.
+/// Decodes a recording that consists of consecutive msgpack values without any protocol around them. It has a buffer for each direction.
 #[derive(Debug, Default)]
 pub(crate) struct BareValues {
     held: [Values; 2],

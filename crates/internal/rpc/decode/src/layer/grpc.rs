@@ -19,8 +19,8 @@ const FIELD_BYTES_MAX: usize = 4096;
 const USUAL: &[&str] =
     &[":method", ":scheme", ":authority", "te", "content-type", "accept-encoding", "grpc-accept-encoding"];
 
-/// Headers whose values are shown, apart from the `grpc-` headers: HTTP headers, trace headers and Consul's query options. Any other
-/// header may hold a credential.
+/// Headers whose values are shown: HTTP headers, trace headers and Consul's query options. The `grpc-` headers other than `grpc-metadata-`
+/// are shown too. Any other header may hold a credential.
 const SHOWN: &[&str] = &[
     ":path",
     ":status",
@@ -40,7 +40,7 @@ const SHOWN: &[&str] = &[
     "x-consul-consistency-mode",
 ];
 
-/// Header of a call.
+/// One HTTP/2 header field of a recorded gRPC call.
 #[derive(Clone, Debug)]
 pub(crate) struct Field {
     name: String,
@@ -48,7 +48,8 @@ pub(crate) struct Field {
 }
 
 impl Field {
-    /// Converts a header; `None` if it is not kept.
+    /// Prepares a header for display, and hides its value if that may be a credential. Returns `None` if the header is one that every gRPC
+    /// call has, if it is too long, or if `kept` is full.
     pub(crate) fn of(name: &[u8], value: &[u8], kept: &[Self]) -> Option<Self> {
         if kept.len() >= FIELDS_MAX || name.len() + value.len() > FIELD_BYTES_MAX {
             return None;

@@ -115,7 +115,7 @@ impl Http2 {
         let half = &mut self.halves[direction.index()];
         if half.preface {
             let Some(byte) = half.held.peek() else { return Ok(false) };
-            // Even a connection that is joined midway may have its preface.
+            // The recording may lack the start of the connection. Then expect the HTTP/2 preface only if the first byte matches it.
             if !half.headers && byte != PREFACE[0] {
                 half.preface = false;
                 return Ok(true);

@@ -75,7 +75,7 @@ pub(crate) fn yamux(bytes: &[u8]) -> bool {
     }
 }
 
-/// The number of bytes that [`is_misaligned`] needs to confirm a frame.
+/// The number of bytes needed to check that an apparent frame header is real, and is not the tail of an earlier header ([`is_misaligned`]).
 pub(crate) const FRAME_BYTES: usize = HEADER_BYTES - 1 + SOUGHT_BYTES;
 
 /// Returns true if the bytes only look like a frame header. That is the case if a net/rpc message, or a frame with one,
@@ -123,8 +123,9 @@ pub(crate) fn has_type_byte(bytes: &[u8]) -> bool {
     }
 }
 
-/// Returns true if [`has_type_byte`] needs more bytes to decide. It covers the type bytes 7 to 9, which [`may_become`]
-/// does not wait for.
+/// Returns true if `bytes` begin with a protocol-selecting byte for TLS (7) or gRPC (8 or 9), but are too short to confirm that protocol.
+///
+/// [`may_become`] covers the other protocols' first bytes.
 pub(crate) fn may_have_type_byte(bytes: &[u8]) -> bool {
     match bytes {
         [7] | [7, 0x14..=0x17] | [7, 0x14..=0x17, 3] => true,
@@ -140,7 +141,7 @@ pub(crate) fn sender(bytes: &[u8]) -> Option<Direction> {
     match bytes {
         [0x16, 3, _, _, _, 1, ..] => return to_server,
         [0x16, 3, _, _, _, 2, ..] => return to_client,
-        // A single byte is the type byte, which clients send first.
+        // A lone byte from 0 to 9 is the byte with which a client selects the connection's protocol.
         [0..=9] => return to_server,
         _ if has_type_byte(bytes) || bytes.starts_with(HTTP2) || raft(bytes, Direction::ToServer) => return to_server,
         _ if raft(bytes, Direction::ToClient) => return to_client,

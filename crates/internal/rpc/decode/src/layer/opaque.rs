@@ -19,7 +19,7 @@ impl Opaque {
         Self { of: Some(of), bytes: [0; 2], told: Broken::default() }
     }
 
-    /// Creates a counter that emits no events, for a connection whose problem has already been reported.
+    /// Creates a decoder that silently discards a connection's bytes, because an error for that connection has already been reported.
     pub(crate) fn silent() -> Self {
         Self { of: None, bytes: [0; 2], told: Broken::default() }
     }

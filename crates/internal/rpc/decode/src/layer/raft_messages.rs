@@ -38,10 +38,10 @@ pub(crate) struct Log {
     pub(crate) index: u64,
     /// The term it was made in.
     pub(crate) term: u64,
-    /// Raft's own type.
+    /// hashicorp/raft's numeric type of the log entry, such as command, no-op or configuration change.
     #[wire("Type")]
     pub(crate) kind: u64,
-    /// The content.
+    /// The payload of the Raft log entry.
     pub(crate) data: Bytes,
     /// Chunking information, if the entry is a piece of a large message.
     pub(crate) extensions: Bytes,
@@ -129,7 +129,7 @@ struct TimeoutNow {
 /// A row of `MESSAGES`: the call, whether the message is its reply, the message's name, and its shape.
 type Row = (RaftCall, bool, &'static str, fn() -> Shape);
 
-/// Every message, with hashicorp/raft's names.
+/// The requests and replies of hashicorp/raft's RPCs. Each entry has the RPC, whether this is its reply, the type's name, and its fields.
 const MESSAGES: &[Row] = &[
     (RaftCall::AppendEntries, false, "raft.AppendEntriesRequest", AppendEntriesRequest::shape),
     (RaftCall::AppendEntries, true, "raft.AppendEntriesResponse", AppendEntriesResponse::shape),

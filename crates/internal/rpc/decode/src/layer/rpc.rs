@@ -93,7 +93,7 @@ impl Rpc {
                 Ok(true) => {}
                 Ok(false) => return,
                 Err(why) => {
-                    // The rest cannot be decoded, so it is dropped.
+                    // After invalid bytes, nothing more can be decoded in this direction of the stream, so drop what is buffered.
                     self.held[direction.index()].give_up();
                     return self.broken.report(out, direction, at, why);
                 }
@@ -115,7 +115,8 @@ impl Rpc {
         let held = &mut self.held[direction.index()];
         let header = looks_like::find_rpc(held.bytes());
         let frame = header.and_then(|at| looks_like::frame_before(held.bytes(), at)).filter(|_| self.guessed);
-        // If nothing was found, keep the last bytes, because a header or its frame may begin in them.
+        // Skip to the net/rpc header that was found, or to the yamux frame around it. If there is none, keep the last few bytes, because
+        // one may begin in them.
         let before = frame.or(header).unwrap_or(held.len().saturating_sub(looks_like::SOUGHT_BYTES - 1));
         *passed += held.up_to(before as u64).len() as u64;
         if header.is_none() {
@@ -161,7 +162,7 @@ impl Rpc {
         Ok(())
     }
 
-    /// Emits a call, and keeps it until its reply.
+    /// Emits a call, and remembers it until its reply. Beyond `WAITING_MAX` unanswered calls, the oldest is forgotten.
     fn called(&mut self, out: &mut EventSink<'_>, message: Message) {
         if self.waiting.len() >= WAITING_MAX {
             self.waiting.pop_front();
@@ -261,7 +262,7 @@ impl Rpc {
         self.half_end(out, Direction::ToClient);
     }
 
-    /// Emits events for requests that will get no reply any more.
+    /// Emits events for requests that will get no reply any more, unless the recording has a gap that may have contained their replies.
     fn unanswered(&mut self, out: &mut EventSink<'_>) {
         for Waiting { method, seq, since } in self.waiting.drain(..).filter(|_| !self.replies_lost) {
             let waited = out.at().saturating_sub(since);

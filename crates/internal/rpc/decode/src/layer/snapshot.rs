@@ -12,10 +12,10 @@ use crate::{
 
 /// Consul's name of the request's type.
 const REQUEST: &str = "structs.SnapshotRequest";
-/// Consul's name of the reply's type.
+/// Consul's name for the type of the reply to a snapshot save or restore.
 const REPLY: &str = "structs.SnapshotResponse";
 
-/// State of one connection.
+/// Decodes one recorded connection that saves or restores a snapshot: a request, a reply, and the archive after either.
 #[derive(Debug, Default)]
 pub(crate) struct Snapshot {
     held: [Values; 2],

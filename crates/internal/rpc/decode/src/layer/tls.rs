@@ -8,7 +8,7 @@ use crate::{
 
 mod hello; // unencrypted handshake messages
 
-/// Length of a record's header: type, version and length.
+/// The length of a TLS record's header, which has its type, version and length.
 const HEADER_BYTES: usize = 5;
 
 /// Longest content of a record: 2^14 bytes, and the overhead of encryption.

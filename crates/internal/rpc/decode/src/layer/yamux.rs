@@ -47,8 +47,8 @@ struct Stream {
     rpc: Rpc,
     /// Directions that have ended.
     fin: [bool; 2],
-    /// The value of `Half::gaps` in each direction when this stream last received data. A difference shows that it may
-    /// have missed some.
+    /// For each direction, how many gaps the session's recording had when this stream last received data. If the session's count has grown
+    /// since, some of this stream's data may be missing.
     gaps: [u64; 2],
 }
 
@@ -158,7 +158,7 @@ impl Yamux {
         if let Some(state) = self.streams.get_mut(&stream) {
             let gaps = self.halves[direction.index()].gaps;
             if std::mem::replace(&mut state.gaps[direction.index()], gaps) != gaps {
-                // The lost bytes may include some of this stream.
+                // The recording has had a gap since this stream's last data, and the gap may have contained data of this stream.
                 state.rpc.lost(&mut out.of_stream(stream), direction, 0);
             }
             state.rpc.bytes(&mut out.of_stream(stream), direction, data);

@@ -19,8 +19,9 @@ use crate::{
 
 /// The maximum number of bytes of a `GOAWAY`'s debug data that are quoted in an error message.
 const DEBUG_BYTES_MAX: usize = 256;
-/// A frame that makes the client visit every stream counts as this much work for each stream, towards
-/// [`WORK_BYTES_PER_RECEIVE`].
+/// The cost of visiting one stream, counted as decoded header bytes, for a frame such as `GOAWAY` that affects all streams.
+///
+/// It counts towards [`WORK_BYTES_PER_RECEIVE`], after which `receive` returns so that its task can yield.
 const WORK_BYTES_PER_STREAM: usize = 16;
 
 impl Session {

@@ -26,8 +26,9 @@ pub(super) struct Resets {
 }
 
 impl Resets {
-    /// Appends a `RST_STREAM` to `frames`. The frame is delayed instead if pacing is on, the server may not have
-    /// accepted the stream yet, and too many such streams have been reset already.
+    /// Appends a `RST_STREAM` to `frames`, or delays it to avoid a server's defence against the rapid reset attack.
+    ///
+    /// It is delayed if `is_paced` is set, the server may not have accepted the stream yet, and too many such streams have been reset.
     pub(super) fn put(&mut self, id: u32, code: ErrorCode, frames: &mut Vec<u8>) {
         if self.is_paced && id > self.accepted {
             if self.early.len() >= EARLY_RESETS_MAX {
@@ -50,14 +51,16 @@ impl Session {
         self.resets.is_paced = true;
     }
 
-    /// Returns the ID of the latest stream that was sent, if any resets are held back.
+    /// Returns the ID of the latest stream that was sent, if any `RST_STREAM` frames are being delayed until the server accepts their
+    /// streams.
     ///
-    /// The driver must find out when the server has accepted that stream, and then call [`accepted`](Self::accepted).
+    /// The connection's task must find out when the server has accepted that stream, and then call [`accepted`](Self::accepted).
     pub fn unaccepted(&self) -> Option<u32> {
         (self.resets.held() > 0).then_some(self.last_taken)
     }
 
-    /// Notes that the server has accepted all streams up to `id`, and sends the resets that have waited for that.
+    /// Records that the server has accepted all streams up to `id`, and sends the `RST_STREAM` frames that were delayed until their streams
+    /// were accepted.
     pub fn accepted(&mut self, id: u32) {
         let resets = &mut self.resets;
         resets.accepted = resets.accepted.max(id);

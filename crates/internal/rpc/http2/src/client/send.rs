@@ -177,7 +177,7 @@ impl Session {
         self.batch_bytes = bytes.min(LARGE_BATCH_BYTES);
     }
 
-    /// Takes the bytes for the server. The driver writes all of them before it takes more.
+    /// Takes the bytes to send to the server. The caller must write all of them to the socket before it takes more.
     pub fn take_output(&mut self) -> Output {
         while self.can_open()
             && let Some(id) = self.queued.pop_front()
@@ -225,7 +225,7 @@ impl Session {
         });
     }
 
-    /// Sends a request's first frame without waiting for a turn, so that a small call does not queue behind uploads.
+    /// Sends a request's first `DATA` frame ahead of the round-robin queue, so that a small call does not wait behind uploads.
     fn send_first_piece(&mut self, id: u32) {
         let goes_whole = self.send_flow.senders.is_empty()
             && self.output.len() < BACKLOG_BYTES_STOP_WHOLE.min(2 * self.batch_bytes)
@@ -248,8 +248,8 @@ impl Session {
                 let lends_turn = stream.pools_turns && is_medium(&stream.unsent);
                 let sender = if lends_turn { self.oldest_pooled().unwrap_or(id) } else { id };
                 self.send_frame(sender, true);
-                // This stream has given its round-robin turn to an older stream, so this call sends nothing and only
-                // puts it back into the queue.
+                // An older stream has sent a frame in place of the stream `id`. With `false`, `send_frame` sends no data, and only puts
+                // `id` back into the round-robin queue.
                 if sender != id {
                     self.send_frame(id, false);
                 }
@@ -271,8 +271,10 @@ impl Session {
         }
     }
 
-    /// Sends one frame of a stream's data if `has_turn` is set, and queues the stream if data remains. The end of a
-    /// request is sent without waiting for a turn.
+    /// Sends one frame of a stream's data if `has_turn` is set, which means that the stream may send now. If data remains, it puts the
+    /// stream into the round-robin queue.
+    ///
+    /// Once no data remains, the end of the request is sent even without `has_turn`.
     fn send_frame(&mut self, id: u32, has_turn: bool) {
         let Some(stream) = self.streams.get_mut(&id).filter(|stream| stream.state == State::Open) else { return };
         let turn_bytes = if has_turn { PAYLOAD_BYTES_MAX } else { 0 };

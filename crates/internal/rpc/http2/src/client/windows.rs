@@ -44,7 +44,7 @@ pub(super) struct Windows {
     /// The bytes by which the current `SETTINGS_INITIAL_WINDOW_SIZE` is smaller than the largest value that was
     /// announced.
     withheld: u32,
-    /// See [`OVERRUN_BYTES_MAX`].
+    /// The bytes that the server has sent beyond the stream windows since the client last reduced them. [`OVERRUN_BYTES_MAX`] limits them.
     overrun: u32,
     pub(super) in_flight_max: u32,
     /// Unread bytes of all streams.

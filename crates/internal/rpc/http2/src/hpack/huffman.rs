@@ -32,9 +32,9 @@ struct CodeRange {
 }
 
 struct Code {
-    /// Ranges by the length of their codes.
+    /// The range of the Huffman codes of each length, indexed by that length in bits.
     ranges: [CodeRange; LONGEST_BITS + 1],
-    /// Symbols in the order of their codes.
+    /// The symbols (byte values and end-of-string), sorted by their Huffman codes.
     symbols: [u16; CODE_BITS.len()],
 }
 
@@ -87,7 +87,7 @@ pub fn decode(mut coded: &[u8], text: &mut Vec<u8>) -> Option<()> {
     }
 }
 
-/// Encodes a string, with padding.
+/// Encodes a string in HPACK's Huffman code, and pads the last byte with one bits.
 #[cfg(test)]
 pub(super) fn encode(text: &[u8]) -> Vec<u8> {
     let mut bits = Vec::new();

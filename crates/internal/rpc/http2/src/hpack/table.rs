@@ -16,7 +16,8 @@ pub(super) struct Table {
     text: Vec<u8>,
     /// Entries, newest first.
     entries: VecDeque<Entry>,
-    /// Bytes that have been evicted from `text`, modulo 65,536.
+    /// The total bytes that evictions have removed from the front of `text`, modulo 65,536. Subtracting it from an entry's `start` gives
+    /// the entry's position in `text`.
     evicted: u16,
     /// Current limit of the table's size, at most [`BYTES_MAX`].
     bytes_max: usize,
@@ -48,7 +49,7 @@ impl Table {
         text.get(..usize::from(entry.name_bytes + entry.value_bytes))?.split_at_checked(entry.name_bytes.into())
     }
 
-    /// Adds a field. A field that is larger than the table empties the table.
+    /// Adds a field. A field that is larger than the table empties the table, and is not added.
     pub(super) fn insert(&mut self, name: &[u8], value: &[u8]) {
         let room = self.bytes_max.checked_sub(name.len() + value.len() + FIELD_OVERHEAD_BYTES);
         self.evict_to(room.unwrap_or(0));

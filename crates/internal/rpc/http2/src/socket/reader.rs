@@ -70,7 +70,8 @@ impl Reader {
 }
 
 impl Input<'_> {
-    /// Returns the bytes, and their buffer if bodies may share it.
+    /// Returns the bytes that were read. If they are in a reference-counted buffer, it also returns that, so that HTTP bodies can keep
+    /// slices of it without a copy.
     #[inline]
     pub fn parts(&self) -> (&[u8], Option<&Bytes>) {
         match self {

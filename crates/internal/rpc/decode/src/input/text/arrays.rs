@@ -2,13 +2,13 @@
 
 use super::section::{Origin, Piece, Section};
 
-/// Recognises source code that begins with an array.
+/// Returns true if the text looks like array literals in source code, as in `char peer0_0[] = {`: its first `{` follows a name.
 pub(super) fn is(text: &str) -> bool {
     let mut code = text.lines().map(without_comments).filter(|line| !line.trim().is_empty());
     code.find_map(|line| line.split_once('{').map(|(name, _)| name.contains(char::is_alphabetic))).unwrap_or_default()
 }
 
-/// Reads all arrays. Each array becomes a separate run of bytes.
+/// Parses the byte array literals in C, Go or C# source text, such as the output of `xxd -i`. Each array becomes one `Piece`.
 ///
 /// # Errors
 /// A value is not a byte. The error names its line.

@@ -14,28 +14,28 @@ use super::{
 /// The maximum number of bytes that are filled in for repeated rows, which a dump abbreviates as `*`.
 const FILLED_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
-/// Number bases of offsets, the most common first.
+/// The number bases in which a hex dump may print the byte offset at the start of each row, the most common first.
 const BASES: [u32; 3] = [16, 8, 10];
 
 /// The format in which tshark prints a TCP stream that it has reassembled with its "follow" option.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Followed {
     Rows,
-    /// Each chunk of the stream is one line of hex digits.
+    /// tshark's `raw` mode, which prints each chunk of the TCP stream as one line of hex digits.
     Digits,
     /// Each chunk of the stream is printed as its length, followed by its bytes as characters.
     Letters,
 }
 
-/// State of the parser.
+/// The state of the parser of hex dumps, which reads one line at a time.
 #[derive(Debug, Default)]
 struct Dump<'t> {
     sections: Vec<Section>,
-    /// The previous row and its sender.
+    /// The previous row of the hex dump, and which end of the connection sent its bytes.
     last: Option<(Row<'t>, Origin)>,
     /// A `*` stands for omitted rows that equal the last one.
     squeezed: bool,
-    /// Number base of the offsets, once two rows have determined it.
+    /// The number base (16, 8 or 10) of the byte offsets that begin the hex dump's rows. It is inferred from two consecutive rows.
     base: Option<u32>,
     at: Option<Duration>,
     /// Sender of the next packet, by text2pcap's mark `I` or `O`.
@@ -46,10 +46,10 @@ struct Dump<'t> {
     filled: u64,
 }
 
-/// Reads all dumps; `None` if there is none.
+/// Parses all hex dumps in `text`. Returns `None` if there is none.
 ///
 /// # Errors
-/// Omitted rows stand for too many bytes.
+/// The repeated rows that a dump abbreviates as `*` add up to more than `FILLED_BYTES_MAX` bytes.
 pub(super) fn read(text: &str) -> Result<Option<Vec<Section>>, String> {
     let mut dump = Dump::default();
     let mut rest = text;
@@ -96,7 +96,7 @@ impl<'t> Dump<'t> {
         first.map_or(Ok(()), |(_, row)| self.row(row, said))
     }
 
-    /// Returns true if a row's offset starts a new dump or continues the previous row.
+    /// Returns true if the byte offset at the start of a hex dump's row is plausible: it is zero, or it continues from the previous row.
     fn suits(&self, row: &Row<'_>) -> bool {
         let begins = is_zero(row.offset) && !row.bytes.is_empty();
         begins || self.last.as_ref().is_some_and(|(last, _)| self.squeezed || step(last, row).is_some())
@@ -107,7 +107,7 @@ impl<'t> Dump<'t> {
             (Origin::Stated(_), ..) => said,
             (_, Some((_, indent)), _) => Origin::Party(usize::from(row.indent > indent)),
             (_, None, Some(party)) => Origin::Party(party),
-            // A stated sender also applies to the following rows.
+            // A direction mark before an earlier row of the hex dump also applies to the unmarked rows after it.
             _ => match self.last {
                 Some((_, before @ Origin::Stated(_))) => before,
                 _ => Origin::Indent(row.indent),
@@ -127,10 +127,10 @@ impl<'t> Dump<'t> {
         Ok(())
     }
 
-    /// Returns true if a row continues the previous row.
+    /// Returns true if a row of a hex dump continues the previous row, judging by their senders and byte offsets.
     ///
-    /// If so, it fills in the repeated rows that a `*` between them stands for. Or, if the offsets show that part of
-    /// the previous row's character column was mistaken for hex, it removes those bytes.
+    /// If so, it fills in the repeated rows that a `*` between them stands for. Or, if the offsets show that part of the previous row's
+    /// ASCII column was mistaken for hex, it removes those bytes.
     fn goes_on(&mut self, row: &Row<'_>, by: Origin) -> Result<bool, String> {
         let Some((last, _)) = self.last.as_ref().filter(|(_, before)| *before == by) else { return Ok(false) };
         let Some(piece) = self.sections.last_mut().and_then(|section| section.pieces.last_mut()) else {
@@ -148,7 +148,7 @@ impl<'t> Dump<'t> {
                     "rows that were left out (*) stand for more than {FILLED_BYTES_MAX} bytes; `xxd`, `od -v` and `hexdump -v` print all"
                 ));
             }
-            // At most `FILLED_BYTES_MAX`, which fits.
+            // The check above limits `missing` to `FILLED_BYTES_MAX`, so the cast to `usize` cannot truncate it.
             piece.bytes.extend(last.bytes.iter().copied().cycle().take(missing as usize));
             return Ok(true);
         }
@@ -158,7 +158,7 @@ impl<'t> Dump<'t> {
         Ok(true)
     }
 
-    /// Reads a line that is not a row: the header of a followed stream, an address, or a timestamp.
+    /// Parses a line between the rows of a hex dump: tshark's `Follow:` header, a peer's address, or a packet's direction and timestamp.
     fn about(&mut self, line: &str) {
         let said = line.trim();
         if let Some(form) = said.strip_prefix("Follow: ") {
@@ -188,7 +188,7 @@ impl<'t> Dump<'t> {
         }
     }
 
-    /// Begins a new run of bytes from the sender `by`.
+    /// Adds a new `Piece` (one packet, or one chunk of a TCP stream) from the sender `by` to the current section of the dump.
     fn piece(&mut self, by: Origin, bytes: Vec<u8>) {
         if self.sections.is_empty() {
             self.sections.push(Section::default());
@@ -203,14 +203,15 @@ fn is_zero(offset: &str) -> bool {
     offset.bytes().all(|digit| digit == b'0')
 }
 
-/// Distance between the offsets of two rows in a number base.
+/// Returns the difference between the byte offsets of two rows of a hex dump, when both offsets are parsed as numbers in `base`.
 fn distance(before: &Row<'_>, row: &Row<'_>, base: u32) -> Option<u64> {
     let value = |row: &Row<'_>| u64::from_str_radix(row.offset, base).ok();
     value(row)?.checked_sub(value(before)?)
 }
 
-/// Returns the number base of the offsets, and the true length of the row `before` according to the offsets. That
-/// length is less than the number of parsed bytes if part of its character column looked like hex.
+/// Infers from the byte offsets of two consecutive hex dump rows the number base of those offsets, and the true length of `before`.
+///
+/// That length is less than the number of parsed bytes if part of the row's ASCII column looked like hex.
 fn step(before: &Row<'_>, row: &Row<'_>) -> Option<(u32, usize)> {
     BASES.into_iter().find_map(|base| {
         let real = usize::try_from(distance(before, row, base)?).ok()?;

@@ -1,16 +1,16 @@
 //! A row of a dump: an offset, bytes in hex, and optionally the same bytes as characters.
 
-/// Row of a dump.
+/// One line of a hex dump: a byte offset, followed by bytes in hex.
 #[derive(Debug, PartialEq)]
 pub(super) struct Row<'t> {
-    /// Length of the white space before it.
+    /// The length of the white space at the start of the line.
     pub(super) indent: usize,
     /// Digits of its offset, in any base.
     pub(super) offset: &'t str,
-    /// True if the line is certainly a row of a dump. Otherwise its first word counts as an offset only if it fits the
-    /// previous rows.
+    /// True if the line is certainly a row of a hex dump, because a colon or several spaces follow its offset. Otherwise it is accepted
+    /// only if its offset is zero or continues from the previous row.
     pub(super) sure: bool,
-    /// True if the row's bytes were printed as 16-bit words.
+    /// True if the hex dump prints this row as little-endian 16-bit words, as `hexdump` and `od -x` do.
     pub(super) words: bool,
     pub(super) bytes: Vec<u8>,
 }
@@ -19,7 +19,7 @@ pub(super) struct Row<'t> {
 const WIDE: usize = 3;
 
 impl<'t> Row<'t> {
-    /// Reads a line, if it is a row.
+    /// Parses a line of a hex dump, such as `0010  82 a3 53  ..S`. Returns `None` if the line does not have that form.
     pub(super) fn read(line: &'t str) -> Option<Self> {
         let row = line.trim_start();
         let end = row.find(|c: char| !c.is_ascii_alphanumeric()).unwrap_or(row.len());
@@ -35,7 +35,7 @@ impl<'t> Row<'t> {
         let (mut bytes, width) = bytes(rest);
         let gap = rest.len() - rest.trim_start().len();
         let words = colon.is_none() && width == 4 && matches!(offset.len(), 6 | 7);
-        // The end of a dump is an offset alone.
+        // `hexdump` and `od` end their output with a line that has only the final byte offset.
         let ends = rest.trim().is_empty() && offset.len() >= 6;
         if words {
             // `hexdump` and `od -x` print little-endian words.
@@ -48,10 +48,10 @@ impl<'t> Row<'t> {
     }
 }
 
-/// Parses the hex bytes at the beginning of a text. Also returns the number of digits in their first group.
+/// Parses the space-separated groups of hex digits at the start of `text`. Also returns the first group's length: 4 for `82a3 5365`.
 fn bytes(text: &str) -> (Vec<u8>, usize) {
     let (mut bytes, mut width, mut at) = (Vec::new(), 0, 0);
-    // Possible starts of the character column, each with the number of bytes before it.
+    // The positions at which the hex dump's ASCII column may begin, each with the number of bytes that were parsed before it.
     let mut splits = Vec::new();
     loop {
         let rest = &text[at..];
@@ -68,7 +68,7 @@ fn bytes(text: &str) -> (Vec<u8>, usize) {
         bytes.extend(group);
         at = start + word.len();
     }
-    // The character column may look like hex digits. It is recognised by showing the same bytes that precede it.
+    // A hex dump's ASCII column may itself look like hex digits. Recognise it by checking that it spells the bytes parsed before it.
     let letters = splits.iter().find(|(count, start)| shows(&text[*start..], &bytes[..*count]));
     if let Some((count, _)) = letters {
         bytes.truncate(*count);
@@ -76,7 +76,7 @@ fn bytes(text: &str) -> (Vec<u8>, usize) {
     (bytes, width)
 }
 
-/// Returns true if `text` is the character column for `bytes`. Some programs show a space as a dot.
+/// Returns true if `text` is what a hex dump prints for `bytes` in its ASCII column. Some programs show a space as a dot.
 fn shows(text: &str, bytes: &[u8]) -> bool {
     let text = text.trim().trim_start_matches(['|', '>']).trim_end_matches(['|', '<']);
     let letters = text.bytes().filter(|letter| *letter != b' ');

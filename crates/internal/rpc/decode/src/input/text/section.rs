@@ -1,4 +1,5 @@
-//! The common result of the text parsers: runs of bytes, and what is known about their senders.
+//! Defines what the parsers of hex dumps and other text recordings return: chunks of recorded bytes, with what is known about their
+//! senders.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -11,19 +12,19 @@ use crate::{
 /// The number of bytes from each side of a conversation that are examined to tell which side is the client.
 const FIRST_BYTES: usize = 4096;
 
-/// A part of a text, which holds either one conversation or the packets of any number of connections.
+/// A part of a text recording, such as a hex dump. It holds either the data of one TCP connection, or raw packets of any connections.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Section {
     /// The addresses of the two ends of the conversation, if the text has them.
     pub(super) peers: [Option<SocketAddr>; 2],
     pub(super) pieces: Vec<Piece>,
-    /// True if the runs of bytes are parts of a stream that the tool has already reassembled, and not packets.
+    /// True if `pieces` are chunks of a TCP stream that Wireshark or tshark has already reassembled ("followed"), and not raw packets.
     pub(super) followed: bool,
     /// True if the text shows unprintable bytes as dots, so that their values are lost.
     pub(super) lossy: bool,
 }
 
-/// Bytes of one sender that were printed together.
+/// One packet or one chunk of a TCP stream, parsed from a text recording such as a hex dump.
 #[derive(Debug, PartialEq)]
 pub(super) struct Piece {
     pub(super) at: Option<Duration>,
@@ -31,16 +32,17 @@ pub(super) struct Piece {
     pub(super) bytes: Vec<u8>,
 }
 
-/// Sender of bytes, as far as the text tells it.
+/// Which end of a connection has sent some bytes, as far as a text recording such as a hex dump shows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Origin {
-    /// The text does not tell.
+    /// The text recording does not show which end sent the bytes.
     Unknown,
-    /// A mark before the line tells the direction.
+    /// The text recording has a mark at the start of the line that says whether the bytes went to the server or to the client.
     Stated(Direction),
     /// The sender is the first (0) or the second (1) end of the conversation. Which end is the client is determined later.
     Party(usize),
-    /// The sender is told apart from the other end of the conversation by this indentation of its rows.
+    /// The indentation of the hex dump's rows, which identifies their sender, because Wireshark indents the rows of one end of a
+    /// connection.
     Indent(usize),
 }
 
@@ -49,7 +51,7 @@ pub(super) struct Parties {
     /// The direction of each party's bytes.
     directions: [Direction; 2],
     between: Option<(SocketAddr, SocketAddr)>,
-    /// The least indentation of the second party's rows.
+    /// If a hex dump tells the two ends of a connection apart by indentation, rows that are indented at least this far are from the second.
     indent: Option<usize>,
     splitter: DirectionSplitter,
 }
@@ -112,7 +114,7 @@ impl Parties {
         self.between
     }
 
-    /// Number of the party, if the text tells it.
+    /// Returns which end of the connection (0 or 1) `by` stands for, or `None` if `by` is unknown or is already a direction.
     fn party(&self, by: Origin) -> Option<usize> {
         match by {
             Origin::Party(party) => Some(party.min(1)),
@@ -121,7 +123,8 @@ impl Parties {
         }
     }
 
-    /// Emits a piece with its direction, which is derived from the bytes if the text does not tell it.
+    /// Passes a chunk of recorded bytes to `each` with its direction. If the recording does not show the direction, it is inferred from the
+    /// bytes.
     pub(super) fn emit(&mut self, piece: &Piece, each: &mut dyn FnMut(Direction, &[u8])) {
         let told = match piece.by {
             Origin::Stated(direction) => Some(direction),

@@ -42,7 +42,7 @@ fn has(text: &[u8], key: &[u8]) -> bool {
     text.iter().take(super::super::SNIFF_BYTES).enumerate().any(|(at, _)| text[at..].starts_with(key))
 }
 
-/// Reads all packets.
+/// Parses all packets in tshark's JSON output.
 ///
 /// # Errors
 /// The text is not valid JSON, or its packets lack their bytes.

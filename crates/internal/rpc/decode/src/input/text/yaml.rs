@@ -7,7 +7,7 @@ use yaml_rust2::parser::{Event, Parser};
 
 use super::section::{Origin, Piece, Section};
 
-/// Reads all conversations.
+/// Parses all TCP streams in the YAML that Wireshark or tshark exports.
 ///
 /// It reads YAML's events and builds no document, because several conversations repeat their keys, which a document does not allow.
 ///
@@ -51,7 +51,7 @@ pub(super) fn read(text: &str) -> Result<Vec<Section>, String> {
             "port" => section.peers[party] = address(&host, &value),
             "timestamp" => at = value.parse().ok().and_then(|at| Duration::try_from_secs_f64(at).ok()),
             "data" => section.pieces.push(piece(party)?),
-            // An older form has the peer in the key, as in `peer1_0`.
+            // Older Wireshark versions export YAML with the sender's number in the key of the data, as in `peer1_0`.
             key if key.starts_with("peer0_") => section.pieces.push(piece(0)?),
             key if key.starts_with("peer1_") => section.pieces.push(piece(1)?),
             _ => {}

@@ -2,7 +2,7 @@
 
 use super::{ALERT, HANDSHAKE};
 
-/// Describes the readable part of a record in a few words.
+/// Describes an unencrypted TLS alert or handshake record in a few words. It returns an empty string for other records.
 pub(super) fn describe(kind: u8, content: &[u8]) -> String {
     match (kind, content) {
         (ALERT, [level, code]) => {
