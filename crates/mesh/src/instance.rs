@@ -42,8 +42,8 @@ pub struct Instance {
     stay: oneshot::Sender<()>,
     /// The task that maintains the registration and its health check, or `None` if another program has registered the server.
     registrar: Option<JoinHandle<()>>,
-    /// The task that runs [`close_while_outdated`]. It is the only other user of `server`, so it must be stopped before the server can be
-    /// taken out of its `Arc`.
+    /// The task that runs [`close_while_outdated`]. It holds a `Weak` to `server` and upgrades it at times, so it must be stopped before
+    /// the server can be taken out of its `Arc`.
     closers: JoinSet<()>,
     /// The tasks that keep the intentions (authorization rules) current. They keep running until the server has drained its calls.
     watches: JoinSet<()>,

@@ -45,7 +45,7 @@ pub struct RegisterRequest {
     /// The caller's ACL token.
     #[wire(embed)]
     pub write_request: WriteRequest,
-    /// Snapshot record that holds Raft indexes of the node's creation and its last change.
+    /// Raft indexes at which the node was created and last modified. They are set when this request is a record of a snapshot.
     #[wire(embed)]
     pub raft_index: RaftIndex,
 }

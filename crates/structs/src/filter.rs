@@ -27,7 +27,8 @@ pub enum Consul {}
 /// Placeholder for a value that is not valid UTF-8, because filter expressions compare strings. No meaningful filter matches it.
 const NOT_TEXT: &str = "\u{fffd}";
 
-/// Converts a struct field to a filter expression's value. A nil pointer becomes absent, and a nil list or map becomes empty.
+/// Converts a struct field to the value that a filter expression, such as `Port == 80`, is evaluated against. A nil pointer becomes absent,
+/// and a nil list or map becomes empty.
 trait Part {
     const KIND: Kind;
     fn part(&self) -> Value<'_, Consul>;
@@ -134,7 +135,7 @@ macro_rules! words {
 
 words!(ServiceKind, ProxyMode, MeshGatewayMode, LogSink);
 
-/// Implements [`Part`] for types that are never nil.
+/// Lets filter expressions read struct fields of these types, which are never nil, by implementing the conversion trait [`Part`].
 macro_rules! direct {
     ($($type:ty),* $(,)?) => {$(
         impl Part for $type {
@@ -146,7 +147,7 @@ macro_rules! direct {
     )*};
 }
 
-/// Defines the selectable fields of a struct, by name.
+/// Declares which fields of a struct a filter expression can refer to, as `"NameInFilters" => rust_field`.
 macro_rules! fields {
     ($type:ty { $($name:literal => $field:ident),* $(,)? }) => {
         impl Selectable<Consul> for $type {

@@ -10,7 +10,7 @@ use crate::{
 text_set! {
     /// Kind of a service behind a gateway, as far as the catalog knows.
     pub enum GatewayServiceKind {
-        /// Neither a service nor a destination of that name is registered.
+        /// The gateway's config entry names a service that is neither registered in the catalog nor defined as an external destination.
         Unregistered = "",
         /// A destination outside the service mesh, which a `service-defaults` config entry defines.
         Destination = "destination",

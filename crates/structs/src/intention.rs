@@ -34,7 +34,7 @@ text_set! {
 text_set! {
     /// Type of an intention's source.
     pub enum IntentionSourceType {
-        /// Not specified, which is treated as [`Self::Consul`].
+        /// The type of the intention's source is not specified. It is treated as [`Self::Consul`], a service in the catalog.
         Unset = "",
         /// A service in the catalog.
         Consul = "consul",
@@ -202,7 +202,7 @@ pub struct SourceIntention {
     pub action: IntentionAction,
     /// Layer 7 permissions, which allow or deny individual HTTP requests. They are evaluated in order.
     pub permissions: List<IntentionPermission>,
-    /// See [`Intention::precedence`].
+    /// Intentions with a higher precedence are evaluated first. It is computed from the names: exact names rank above wildcards.
     pub precedence: i64,
     /// The intention's ID, if it was created as a legacy (ID-based) intention.
     #[wire("LegacyID")]
@@ -231,9 +231,9 @@ pub struct IntentionMutation {
     /// The legacy intention ID, for changes that identify the intention by ID.
     #[wire("ID")]
     pub id: GoStr,
-    /// The destination.
+    /// The destination (called) service of the intention to change.
     pub destination: ServiceName,
-    /// The source.
+    /// The source (calling) service of the intention to change.
     pub source: ServiceName,
     /// The new value of the source intention, or nil to delete it.
     pub value: Option<SourceIntention>,
@@ -248,7 +248,8 @@ pub struct IntentionRequest {
     pub op: IntentionOp,
     /// The intention to apply, as a standalone record.
     pub intention: Option<Intention>,
-    /// The same change as an edit of a `service-intentions` config entry. The leader fills it in, and clients must leave it nil.
+    /// The request's `op` and `intention`, translated into an edit of a `service-intentions` config entry. The leader fills it in, and
+    /// clients must leave it nil.
     pub mutation: Option<IntentionMutation>,
     /// The caller's ACL token.
     #[wire(embed)]

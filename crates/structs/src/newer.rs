@@ -81,9 +81,10 @@ pub fn check_write(request: Shape, body: &[u8]) -> Result<(), WireText> {
     refusal.or(unreadable).map_or(Ok(()), |text| Err(WireText::other(text)))
 }
 
-/// Returns the reason why an unknown field cannot be stored, or `None` if it is acceptable.
+/// Returns the reason why a field of a write request that this version does not know cannot be stored, or `None` if it is acceptable.
 ///
-/// `bytes` is the total size of the request's preserved unknown fields, up to and including this field.
+/// Stored records keep such fields in encoded form, up to a size limit. `bytes` is the total size of those that the request would store, up
+/// to and including this field.
 fn fault_of(field: &UnknownField<'_>, bytes: usize) -> Option<String> {
     if !field.is_kept || is_taken_when_stored(field) {
         let is_lost = !field.is_top_level() && !field.is_zero();
@@ -99,8 +100,9 @@ fn fault_of(field: &UnknownField<'_>, bytes: usize) -> Option<String> {
     }
 }
 
-/// Returns true if an unknown field's key collides with a known field of the struct that its record is converted to for storage or
-/// snapshots.
+/// Returns true if an unknown field's key would collide with a known field when it is stored.
+///
+/// That can happen because a `Node` is written to snapshots as a `RegisterRequest`, and an `Intention` is stored as a `SourceIntention`.
 fn is_taken_when_stored(field: &UnknownField<'_>) -> bool {
     let stored = match field.structure {
         "Node" => RegisterRequest::shape(),

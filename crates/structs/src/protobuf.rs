@@ -76,7 +76,7 @@ pub(crate) use proto_messages;
 #[derive(Wire, Default)]
 struct ByteString(Bytes);
 
-/// Writes a message as one raw value.
+/// Serializes an already encoded protobuf message as a single byte string.
 pub(crate) fn serialize<S: Serializer>(message: &Bytes, to: S) -> Result<S::Ok, S::Error> {
     ByteString(message.clone()).serialize(to)
 }

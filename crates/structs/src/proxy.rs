@@ -40,9 +40,10 @@ text_set! {
         Inherited = "",
         /// No mesh gateway is used: traffic goes directly to the destination.
         None = "none",
-        /// Through a gateway of the local datacenter, then a gateway of the remote datacenter.
+        /// Traffic to another datacenter passes through a mesh gateway of the local datacenter, and then through one of the remote
+        /// datacenter.
         Local = "local",
-        /// Through a gateway of the remote datacenter.
+        /// Traffic to another datacenter goes straight to a mesh gateway of that datacenter.
         Remote = "remote",
     }
 }
@@ -52,7 +53,7 @@ text_set! {
     pub enum LogSink {
         /// Not specified, which is treated as [`Self::StdOut`].
         Unset = "",
-        /// A file.
+        /// The proxy writes its access log to a file.
         File = "file",
         /// The standard error stream.
         StdErr = "stderr",
@@ -143,7 +144,7 @@ pub struct MeshGatewayConfig {
 pub struct ExposeConfig {
     /// Exposes the paths of all HTTP and gRPC checks of the service.
     pub checks: bool,
-    /// Further paths.
+    /// HTTP paths that the proxy exposes without mutual TLS, in addition to the paths of health checks.
     pub paths: List<ExposePath>,
 }
 

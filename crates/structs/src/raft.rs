@@ -27,7 +27,7 @@ pub const IGNORE_UNKNOWN_TYPE_FLAG: u8 = 128;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("unknown raft message type {byte}")]
 pub struct UnknownMessageType {
-    /// The byte, without [`IGNORE_UNKNOWN_TYPE_FLAG`].
+    /// The unknown message type: the first byte of the log entry or snapshot record, with the bit [`IGNORE_UNKNOWN_TYPE_FLAG`] cleared.
     pub byte: u8,
     /// True if the type byte had the flag that allows a server to skip the entry.
     pub may_ignore: bool,

@@ -24,7 +24,8 @@ pub struct TypeRow {
     /// Decodes one msgpack value into the Rust type, and encodes it again.
     #[cfg(feature = "recode")]
     pub recode: fn(&[u8]) -> Result<Vec<u8>, RecodeError>,
-    /// Decodes JSON in the [`crate::json::Form::Wire`] form into the Rust type, and encodes it as msgpack.
+    /// Converts JSON to msgpack by way of the Rust type that is registered under this name. The JSON must mirror the wire format, with
+    /// durations in nanoseconds for example ([`crate::json::Form::Wire`]).
     ///
     /// Fields that the type does not know are skipped. For JSON that a person wrote, use [`crate::json::to_wire`].
     #[cfg(feature = "recode")]

@@ -101,37 +101,37 @@ pub struct ServiceNode {
     pub tagged_addresses: Map<GoStr>,
     /// The node's metadata.
     pub node_meta: Map<GoStr>,
-    /// See [`NodeService::kind`].
+    /// The kind of service: an ordinary service, a service mesh proxy, or one of the gateways.
     pub service_kind: ServiceKind,
-    /// See [`NodeService::id`].
+    /// The service instance's ID, which is unique on its node.
     #[wire("ServiceID")]
     pub service_id: GoStr,
-    /// See [`NodeService::service`].
+    /// The service's name, shared by all its instances.
     pub service_name: GoStr,
-    /// See [`NodeService::tags`].
+    /// The service instance's tags, which queries can filter by.
     pub service_tags: List<GoStr>,
-    /// See [`NodeService::address`].
+    /// The service instance's address. If it is empty, the node's address applies.
     pub service_address: GoStr,
-    /// See [`NodeService::tagged_addresses`].
+    /// Additional addresses of the service instance, keyed by a tag such as `lan` or `wan`.
     pub service_tagged_addresses: Map<ServiceAddress>,
-    /// See [`NodeService::weights`].
+    /// Load balancing weights of the service instance, by health status.
     pub service_weights: Weights,
-    /// See [`NodeService::meta`].
+    /// The service instance's key/value metadata, which queries can filter by.
     pub service_meta: Map<GoStr>,
-    /// See [`NodeService::port`].
+    /// The service instance's port.
     pub service_port: i64,
-    /// See [`NodeService::socket_path`].
+    /// Path of the Unix domain socket on which the service instance listens, instead of a port.
     #[wire(carrier)]
     pub service_socket_path: GoStr,
-    /// See [`NodeService::enable_tag_override`].
+    /// If true, the service's tags may be changed in the catalog, and the agent's anti-entropy sync does not revert them.
     pub service_enable_tag_override: bool,
-    /// See [`NodeService::proxy`].
+    /// The proxy configuration, if the service is a proxy or a gateway.
     pub service_proxy: ConnectProxyConfig,
-    /// See [`NodeService::connect`].
+    /// Service mesh settings of the instance.
     pub service_connect: ServiceConnect,
-    /// See [`NodeService::locality`].
+    /// Region and zone of the service instance. Nil means the locality of its node.
     pub service_locality: Option<Locality>,
-    /// See [`NodeService::peer_name`].
+    /// Name of the cluster peer that the service instance was imported from. Empty for the local cluster.
     pub peer_name: GoStr,
     /// Raft indexes of the service's creation and its last change.
     #[wire(embed)]
@@ -210,7 +210,7 @@ pub struct ServiceDefinition {
     pub weights: Option<Weights>,
     /// The ACL token with which the agent registers the service.
     pub token: Token,
-    /// See [`NodeService::enable_tag_override`].
+    /// If true, the service's tags may be changed in the catalog, and the agent's anti-entropy sync does not revert them.
     pub enable_tag_override: bool,
     /// Region and zone.
     pub locality: Option<Locality>,

@@ -26,7 +26,7 @@ text_set! {
     pub enum SessionBehavior {
         /// The locks are released, and the keys remain.
         Release = "release",
-        /// Deletes the keys.
+        /// When the session is invalidated, the KV keys that it has locked are deleted.
         Delete = "delete",
     }
 }

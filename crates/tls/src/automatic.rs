@@ -15,7 +15,7 @@ pub struct Automatic {
     pub cas: Vec<String>,
 }
 
-/// Redacts the CAs' texts where they contain a private key by mistake.
+/// Hides any private key that the PEM text of a CA certificate contains by mistake.
 impl fmt::Debug for Automatic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let cas: Vec<_> = self.cas.iter().map(|pem| hide_keys(pem)).collect();

@@ -16,7 +16,7 @@ use crate::limits::{Dates, Usage};
 /// cached. A full cache is cleared.
 pub(crate) const CHAINS_MAX: usize = 50_000;
 
-/// SHA-256 of a chain and its usage.
+/// The cache key: a SHA-256 hash of a certificate chain and of whether it was verified as a server's or a client's.
 type Key = [u8; SHA256_OUTPUT_LEN];
 
 /// The certificate chains that one pool of trusted CAs has verified, each with the period in which the whole chain is valid.

@@ -22,7 +22,7 @@ pub(crate) fn concerns(configs: &Configs, now: SystemTime) -> Vec<String> {
     ];
     let mut all = Vec::new();
     for (place, policy, listener) in listeners {
-        // Commands that only dial have no ALPN names, and their certificates need no server name.
+        // A CLI command accepts no connections, which shows in its empty ALPN list, so its certificate needs no server name.
         let serves = place == Place::Grpc || !settings.alpn.is_empty();
         let names = (place == Place::InternalRpc && serves && policy.verify_server_hostname).then_some(settings);
         all.extend(of(policy, listener, (serves, names), now).into_iter().map(|concern| format!("{place}: {concern}")));
@@ -30,8 +30,9 @@ pub(crate) fn concerns(configs: &Configs, now: SystemTime) -> Vec<String> {
     all
 }
 
-/// Returns the warnings for a user's service. The only safe assumption about its peers is that they check the dates of
-/// its certificate, so nothing else is reported.
+/// Returns the TLS warnings for an application that uses this crate, as opposed to a Consul node.
+///
+/// Its peers' CAs and rules are unknown, so the only warning is that its certificate has expired or is not valid yet.
 pub(crate) fn of_service(configs: &Configs, now: SystemTime) -> Vec<String> {
     let leaf = configs.internal_rpc.own.as_ref().and_then(|own| PeerCertificate::of(&own.cert));
     Vec::from_iter(

@@ -35,7 +35,7 @@ pub(crate) struct Source {
     pub(crate) grpc: Arc<Material>,
 }
 
-/// Configurations that are derived from a [`Source`].
+/// The rustls configurations for all listeners and outgoing connections, built from one [`Source`] of settings and certificates.
 #[derive(Debug)]
 pub(crate) struct Configs {
     pub(crate) source: Source,
@@ -53,7 +53,7 @@ pub(crate) struct Configs {
 }
 
 impl Source {
-    /// Reads the files.
+    /// Reads the certificate, key and CA files that `settings` names for the server port and the gRPC port.
     pub(crate) fn read(
         mut settings: Settings,
         automatic: Automatic,
@@ -77,8 +77,8 @@ impl Source {
         })
     }
 
-    /// Returns true if both have the same settings and files. The automatic certificate and the mesh's certificates are
-    /// not compared.
+    /// Returns true if `self` and `other` have the same settings and file contents. Certificates that were supplied in memory, such as
+    /// those from auto-encrypt or the service mesh, are not compared.
     #[cfg(feature = "tokio")]
     pub(crate) fn is_configured_like(&self, other: &Self) -> bool {
         (&self.settings, &self.curves, &self.internal_rpc, &self.grpc)
@@ -91,11 +91,12 @@ impl Source {
 pub(crate) struct Listener {
     /// The certificate from `cert_file` and `key_file`.
     pub(crate) own: Option<Arc<CertifiedKey>>,
-    /// The CAs from the configured files. Only these can prove that a peer is a server; an automatic CA cannot.
+    /// The CAs from `ca_file` or `ca_path`. Only these can prove that a peer is a Consul server. A CA that was supplied in memory, as by
+    /// auto-encrypt, cannot.
     manual: Option<Pool>,
-    /// The CAs from the configured files, and the automatic CAs.
+    /// The CAs from the configured files, and those that were supplied in memory, as by auto-encrypt.
     pub(crate) combined: Option<Pool>,
-    /// The CAs that verify clients: `combined`, and the mesh's roots.
+    /// The CAs that verify client certificates: those from the configured files, those supplied in memory, and the service mesh's roots.
     of_clients: Option<Pool>,
 }
 

@@ -68,7 +68,7 @@ impl Curve {
 pub struct EcdhCurves {
     /// `tls.internal_rpc`: the server port and outgoing connections.
     pub internal_rpc: Vec<Curve>,
-    /// `tls.grpc`.
+    /// The key exchange curves that the external gRPC port allows, from the `tls.grpc` configuration block.
     pub grpc: Vec<Curve>,
 }
 

@@ -59,7 +59,7 @@ pub(crate) fn extensions(field: &[u8]) -> Option<Vec<Extension<'_>>> {
     Some(all)
 }
 
-/// Encodes one value with its tag and length.
+/// Encodes one ASN.1 DER value: `tag`, the length of `content`, and `content`.
 pub(crate) fn value(tag: u8, content: &[u8]) -> Vec<u8> {
     // Encode the content as an OCTET STRING and replace the tag. The length and the content are encoded the same way
     // for every tag.

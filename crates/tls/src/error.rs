@@ -8,23 +8,23 @@ use std::{fmt, io, path::PathBuf};
 pub struct LoadError {
     /// The part of the settings that caused the error.
     pub place: Place,
-    /// The fault.
+    /// What is wrong with the certificates or the TLS settings.
     pub fault: Fault,
 }
 
 /// The part of the settings that caused a [`LoadError`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Place {
-    /// `tls.internal_rpc`.
+    /// The `tls.internal_rpc` configuration block, for the server port and outgoing connections.
     InternalRpc,
-    /// `tls.grpc`.
+    /// The `tls.grpc` configuration block, for the external gRPC port.
     Grpc,
-    /// The automatic certificate, held in memory.
+    /// A certificate or CA that was supplied in memory instead of in a file, for example by auto-encrypt or the service mesh.
     Automatic,
 }
 
 impl Place {
-    /// Returns its name in the `tls` stanza.
+    /// Returns the name of the listener's block in the `tls` configuration, or `automatic` for certificates in memory, which have no block.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::InternalRpc => "internal_rpc",
@@ -43,7 +43,7 @@ impl fmt::Display for Place {
     }
 }
 
-/// What is wrong with the certificates or the settings. Each message names the file and a remedy.
+/// What is wrong with the certificates or the TLS settings. Most messages name the file or a remedy.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Fault {
@@ -54,7 +54,7 @@ pub enum Fault {
         cert: PathBuf,
         /// The path in the setting `key_file`.
         key: PathBuf,
-        /// The reason.
+        /// Why the certificate and its private key cannot be loaded, for example because they do not match.
         why: String,
     },
     /// A certificate and its key, given in memory, cannot be used together.
@@ -75,7 +75,7 @@ pub enum Fault {
     /// A file holds more than [`crate::Settings::FILE_BYTES_MAX`].
     #[error("Error loading from {}: it has more than {bytes_max} bytes, which is no file of certificates", path.display())]
     TooLong {
-        /// The file.
+        /// The path of the certificate file that exceeds the size limit.
         path: PathBuf,
         /// The limit in bytes.
         bytes_max: u64,
@@ -83,7 +83,7 @@ pub enum Fault {
     /// `ca_path` holds more files than [`crate::Settings::CA_FILES_MAX`], or folders deeper than [`crate::Settings::CA_DEPTH_MAX`].
     #[error("Error loading from CAPath: {} has more than {files_max} files or is deeper than {depth_max}", path.display())]
     TooMany {
-        /// `ca_path`.
+        /// The folder of CA certificates, at or below `ca_path`, in which the limit was exceeded.
         path: PathBuf,
         /// The limit on the number of files.
         files_max: usize,
@@ -93,7 +93,7 @@ pub enum Fault {
     /// `ca_path` holds no file.
     #[error("Error loading from CAPath: no CAs found in {}", path.display())]
     NoCas {
-        /// `ca_path`.
+        /// The folder in the setting `ca_path`, which contains no CA files.
         path: PathBuf,
     },
     /// A file of CAs holds no certificate.
@@ -101,7 +101,7 @@ pub enum Fault {
     NoCertificate {
         /// The file, or a description of another source.
         place: String,
-        /// Description of the content.
+        /// What the CA file contains instead of a certificate, such as a private key.
         why: String,
     },
     /// `verify_incoming` is set, but no CA is configured.

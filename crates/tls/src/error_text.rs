@@ -119,7 +119,7 @@ fn date(moment: UnixTime) -> String {
     format!("{} {hour:02}:{minute:02}:{second:02} UTC", moment.date())
 }
 
-/// As [`date`], for a time of the system's clock.
+/// Formats a `SystemTime` as a UTC date with the time of day, for messages about a certificate's validity.
 pub(crate) fn date_of(moment: std::time::SystemTime) -> String {
     date(UnixTime::since_unix_epoch(moment.duration_since(std::time::UNIX_EPOCH).unwrap_or_default()))
 }

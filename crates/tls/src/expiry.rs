@@ -5,8 +5,8 @@ use rustls_pki_types::CertificateDer;
 
 use crate::{Place, peer::PeerCertificate};
 
-/// The thresholds of remaining validity below which the file watcher logs that a certificate expires soon. The default warns as
-/// [`Expiry::soon`] says.
+/// How long before a certificate's expiry a warning and an error are logged. By default, the warning starts when 28 days are left, or 30 %
+/// of the validity if that is shorter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ExpiryThresholds(Option<[Duration; 2]>);
 
@@ -53,7 +53,7 @@ impl Default for ExpiryThresholds {
 pub struct Expiry {
     /// Listener that uses the certificate.
     pub place: Place,
-    /// True for the automatic certificate, used because the listener has no configured certificate.
+    /// True if the listener has no certificate file, and so uses a certificate that was generated or supplied in memory.
     pub automatic: bool,
     /// Subject alternative names, or the common name if there are none.
     pub names: Vec<String>,

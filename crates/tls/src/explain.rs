@@ -59,7 +59,7 @@ const SIGNED_DATA: &[u8] = b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x07\x02";
 
 /// Returns the reason why a text, parsed as `pem`, has no certificate or key.
 pub(crate) fn why_none(text: &[u8], pem: &Pem, wanted: Wanted) -> String {
-    // Prefer a key or a certificate to the first block, because a block of parameters may precede a key.
+    // Base the explanation on a key or certificate block if there is one. The first block may be only the parameters of a key.
     let telling = pem.blocks.iter().find(|block| is_key(&block.label) || block.label == CERTIFICATE);
     if let Some(block) = telling.or(pem.blocks.first()) {
         return match (wanted, is_key(&block.label), block.label.as_str()) {
@@ -115,7 +115,7 @@ fn without_blocks(text: &[u8], wanted: Wanted) -> &'static str {
     }
 }
 
-/// Describes a file in DER.
+/// If a file is binary DER instead of PEM, returns an error text that says what it holds, such as PKCS #12, and how to convert it.
 fn binary_form(der: &[u8]) -> Option<&'static str> {
     let (inner, _) = take(SEQUENCE, der)?;
     Some(if X509Certificate::from_der(der).is_ok() {

@@ -30,7 +30,7 @@ pub(crate) struct Material {
 }
 
 impl Material {
-    /// Reads the files of a policy.
+    /// Reads the CA, certificate and key files that one listener's TLS settings name.
     pub(crate) fn read(policy: &Policy) -> Result<Self, Fault> {
         let paths = [&policy.ca_file, &policy.ca_path, &policy.cert_file, &policy.key_file];
         paths.into_iter().flatten().try_for_each(|path| check_path(path))?;
@@ -50,15 +50,17 @@ fn check_path(path: &Path) -> Result<(), Fault> {
     if is_file_content(path) { Err(Fault::ContentAsPath) } else { Ok(()) }
 }
 
-/// Returns the paths to watch for a policy: its files, and everything under its `ca_path`. Folders are included, so
-/// that added and removed files are noticed. No file is opened, and folders that cannot be listed are skipped.
+/// Returns the paths to watch for changes: the certificate, key and CA files in one listener's TLS settings, or everything under `ca_path`
+/// if there is no `ca_file`.
+///
+/// Folders are included, so that added and removed files are noticed. No file is opened, and an error ends the listing early.
 pub(crate) fn named(policy: &Policy) -> Vec<PathBuf> {
     let mut files: Vec<PathBuf> =
         [&policy.cert_file, &policy.key_file, &policy.ca_file].into_iter().flatten().cloned().collect();
     if let (None, Some(folder)) = (&policy.ca_file, &policy.ca_path) {
         files.push(folder.clone());
         let mut found = Folder::default();
-        // The load reports the error. Here, a partial list is better than none.
+        // Ignore a failure to list `ca_path`, and watch the paths found so far. Loading the CAs reports the same error.
         let _ = found.walk(folder, 0);
         files.extend(found.folders);
         files.extend(found.files);

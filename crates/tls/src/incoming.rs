@@ -15,7 +15,8 @@ use crate::{MinVersion, error::Fault, error_text::in_words, pool::Pool, provider
 pub enum Incoming {
     /// TLS after the type byte 3 on the server port: a client certificate is demanded if `verify_incoming`, and otherwise not asked for.
     TypeByte,
-    /// TLS after the type byte 7 on the server port: a client certificate is never asked for.
+    /// TLS for callers that have no certificate yet, which they select by sending the byte 7 first on the server port. A client certificate
+    /// is never asked for.
     Insecure,
     /// TLS that starts directly with a ClientHello on the server port, and selects its protocol by ALPN: a client certificate is always
     /// demanded.

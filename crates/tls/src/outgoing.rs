@@ -24,7 +24,7 @@ use crate::{
 pub enum Outgoing<'a> {
     /// A server of a datacenter. The TLS handshake follows the type byte 3, which selects TLS on Consul's server port.
     TypeByte {
-        /// Its datacenter.
+        /// The datacenter of the server to dial.
         dc: &'a str,
     },
     /// A specific server, dialled with TLS from the first byte. The ALPN name selects the protocol on its server port.
@@ -67,15 +67,16 @@ pub fn unverified_dial(min: MinVersion, server: std::net::IpAddr) -> Result<Dial
 #[derive(Debug)]
 pub(crate) struct Dials {
     pub(crate) provider: Arc<CryptoProvider>,
-    /// For TLS after the type byte 3. Set if `verify_outgoing` is on.
+    /// The client configuration for connections that select TLS by sending the byte 3 before the handshake. Set if `verify_outgoing` is on.
     type_byte: Option<Arc<ClientConfig>>,
-    /// For ALPN routes, still without a protocol name. Set if there are CAs and a certificate.
+    /// The template for connections that start with TLS and select their protocol by ALPN. Its ALPN list is empty, and is filled in on a
+    /// copy. Set if there are CAs and a certificate.
     alpn: Option<Arc<ClientConfig>>,
     /// A copy of `alpn` for each protocol name that the server port offers.
     by_name: Vec<(&'static str, Arc<ClientConfig>)>,
 }
 
-/// Input of [`Dials`].
+/// The certificate, CAs and TLS settings from which the rustls client configurations, [`Dials`], are built.
 pub(crate) struct Parts<'a> {
     pub(crate) provider: &'a Arc<CryptoProvider>,
     pub(crate) min: MinVersion,

@@ -33,17 +33,17 @@ pub struct PeerCertificate {
 pub struct NotACertificate;
 
 impl PeerCertificate {
-    /// Largest number of names that are kept.
+    /// The maximum number of a certificate's subject alternative names that are recorded. Further names are dropped.
     pub const NAMES_MAX: usize = 32;
     /// Length in bytes at which a text is cut; an escape at the end may exceed it a little.
     pub const TEXT_BYTES_MAX: usize = 256;
 
-    /// Returns the facts of a chain's leaf; `None` for an empty chain, or if the leaf is no certificate.
+    /// Returns the names, issuer and dates of a chain's leaf; `None` for an empty chain, or if the leaf is no certificate.
     pub fn of(chain: &[CertificateDer<'_>]) -> Option<Self> {
         Self::parse(chain.first()?).ok()
     }
 
-    /// Returns the facts of one certificate.
+    /// Parses a DER certificate, and returns its names, issuer, serial number and validity dates.
     ///
     /// # Errors
     /// [`NotACertificate`].

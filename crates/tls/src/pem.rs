@@ -17,7 +17,7 @@ const END: &[u8] = b"-----END ";
 const DASHES: &[u8] = b"-----";
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
-/// One block.
+/// One PEM block, from its `-----BEGIN` line to its `-----END` line.
 pub(crate) struct Block {
     /// Text after `BEGIN`.
     pub(crate) label: String,
@@ -26,11 +26,11 @@ pub(crate) struct Block {
     pub(crate) der: Vec<u8>,
 }
 
-/// Blocks of a text.
+/// A parsed PEM file: its valid blocks, and the reason if a block was skipped.
 #[derive(Default)]
 pub(crate) struct Pem {
     pub(crate) blocks: Vec<Block>,
-    /// Fault of the first skipped block, and the remedy.
+    /// An error text that says why the first malformed PEM block was skipped, and how to repair the file.
     pub(crate) broken: Option<&'static str>,
 }
 

@@ -60,7 +60,8 @@ pub(crate) fn check(anchor: &[u8], below: &[&[u8]]) -> Result<(), PolicyFault> {
             valid.extend(&expected);
         }
         if is_leaf {
-            // RFC 5280, 6.1.5: the counter is decremented once more for the leaf, so 1 counts as 0.
+            // An explicit policy is required once the `explicit_policy` counter is 0. RFC 5280, 6.1.5 decrements the counter once more for
+            // the leaf, so a value of 1 requires a policy too.
             let is_required = matches!(skips.explicit, Some(0 | 1)) || own.skips.explicit == Some(0);
             return if is_required && valid.is_empty() { Err(PolicyFault::NoValidPolicy) } else { Ok(()) };
         }
@@ -80,8 +81,8 @@ struct Skips {
 }
 
 impl Skips {
-    /// Returns the counters for the certificate after `ca`. They are decremented unless `ca` is self-issued, and then
-    /// lowered to the constraints of `ca`.
+    /// Advances RFC 5280's three policy constraint counters past the certificate `ca`. They are decremented unless `ca` is self-issued, and
+    /// then lowered to the constraints of `ca`.
     fn after(self, ca: &Policies<'_>) -> Self {
         let step = u32::from(!ca.is_self_issued);
         let next = |left: Option<u32>, own| left.map(|left| left.saturating_sub(step)).into_iter().chain(own).min();
@@ -97,7 +98,7 @@ impl Skips {
 #[derive(Default)]
 struct Policies<'a> {
     asserted: BTreeSet<&'a [u8]>,
-    /// Pairs of a policy of the issuer and a policy of the subject.
+    /// The X.509 `policyMappings` extension: pairs of certificate policy OIDs, the issuer's and its equivalent for the subject.
     mappings: Vec<(&'a [u8], &'a [u8])>,
     skips: Skips,
     is_self_issued: bool,
@@ -161,10 +162,11 @@ fn count(content: &[u8]) -> Option<u32> {
     (*content.first()? < 0x80).then_some(number)
 }
 
-/// Runs the readers of certificates on any bytes, for property tests and fuzzing.
+/// A fuzzing and property test entry point: runs the X.509 certificate policy validation on arbitrary bytes.
 ///
 /// # Panics
-/// If rewriting the certificate for webpki has changed the result of its policy check.
+/// If the validation gives another result for the copy of the certificate that webpki gets, in which the policy extensions are not marked
+/// as critical.
 pub fn check_certificate(der: &[u8]) {
     let certificate = der.into();
     let shown = crate::presented::Presented::intermediate(&certificate).der;

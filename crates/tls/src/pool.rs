@@ -34,7 +34,8 @@ pub struct Pool(Arc<Inner>);
 struct Inner {
     /// CAs that may sign certificates.
     anchors: Vec<TrustAnchor<'static>>,
-    /// For each anchor: the limits that Go checks and rustls does not, and its certificate, which has its policies.
+    /// For each trust anchor: its validity dates, key usages and path length limit, which Go enforces and rustls does not, and its whole
+    /// certificate, for X.509 policy validation.
     limits: Vec<(Limits, CertificateDer<'static>)>,
     /// All certificates of the pool. As in Go, a leaf that is itself in the pool is trusted regardless of its issuer.
     whole: HashSet<CertificateDer<'static>>,
@@ -273,7 +274,8 @@ pub(crate) fn covers(leaf: &CertificateDer<'_>, name: &str) -> bool {
     names.value.general_names.iter().any(|own| matches!(own, GeneralName::DNSName(pattern) if matches(pattern)))
 }
 
-/// Checks dates and usage of a certificate that is in the pool itself, for example a self-signed one.
+/// Checks the dates and key usage of a leaf that is itself one of the trusted certificates, such as a self-signed one, and so needs no
+/// chain.
 fn trusted_itself(leaf: &CertificateDer<'_>, usage: Usage, now: UnixTime) -> Result<(), Error> {
     let bad = |error: CertificateError| Err(Error::InvalidCertificate(error));
     let Ok((_, certificate)) = X509Certificate::from_der(leaf) else { return bad(CertificateError::BadEncoding) };

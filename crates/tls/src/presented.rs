@@ -41,7 +41,8 @@ impl<'a> Presented<'a> {
         Self::keeping(der, |_| true)
     }
 
-    /// Wraps an intermediate CA. A version 1 intermediate is not upgraded, so webpki rejects it.
+    /// Prepares an intermediate CA's certificate for webpki. Unlike a leaf, an X.509 version 1 intermediate is not rewritten as version 3,
+    /// so webpki rejects it.
     pub(crate) fn intermediate(der: &'a CertificateDer<'_>) -> Self {
         rewrite(der, |fields| with_extensions(fields, |_| true))
     }
@@ -64,7 +65,8 @@ impl<'a> Presented<'a> {
     }
 }
 
-/// Wraps signature algorithms so that they check the original bytes of the certificates of `chain`.
+/// Wraps signature algorithms so that they verify each certificate of `chain` as it was signed, instead of the modified copy that webpki is
+/// given.
 pub(crate) fn signatures<'a>(
     chain: &'a [&'a Presented<'a>],
     all: &[&'static dyn SignatureVerificationAlgorithm],
@@ -72,7 +74,9 @@ pub(crate) fn signatures<'a>(
     all.iter().map(|algorithm| OriginalBytes { algorithm: *algorithm, chain }).collect()
 }
 
-/// Changes the fields of a certificate. Input that is no certificate in DER stays as it is, for webpki to refuse.
+/// Makes a copy of a certificate that webpki accepts, by applying `change` to the fields of its signed part (`TBSCertificate`).
+///
+/// The original signed bytes are kept for the signature check. Input that is no DER certificate stays as it is, for webpki to refuse.
 fn rewrite<'a>(der: &'a [u8], change: impl Fn(&[u8]) -> Option<Vec<u8>>) -> Presented<'a> {
     let changed = || {
         let (certificate, behind) = take(SEQUENCE, der)?;
@@ -90,8 +94,9 @@ fn rewrite<'a>(der: &'a [u8], change: impl Fn(&[u8]) -> Option<Vec<u8>>) -> Pres
 
 /// Returns the fields of a certificate with the extensions that `keeps` accepts, and without unique identifiers.
 ///
-/// A policy extension is kept, and loses only its critical flag. Two certificates with the same rewritten form
-/// therefore have the same policies, so the signature of one cannot authenticate different policies in the other.
+/// A policy extension that is kept loses only its critical flag. This matters because a signature is checked against the first certificate
+/// in the chain whose rewritten bytes match. If policies were removed, a forged certificate with other policies could match a genuine one,
+/// and borrow its signature.
 fn with_extensions(fields: &[u8], keeps: fn(&Extension<'_>) -> bool) -> Option<Vec<u8>> {
     let mut changed = Vec::with_capacity(fields.len());
     for field in values(fields)? {
@@ -111,7 +116,8 @@ fn with_extensions(fields: &[u8], keeps: fn(&Extension<'_>) -> bool) -> Option<V
     Some(changed)
 }
 
-/// A signature algorithm that checks the original bytes of a rewritten certificate.
+/// A signature algorithm for certificates that were modified so that webpki accepts them. It verifies the signature over the original
+/// bytes, which the CA has signed.
 pub(crate) struct OriginalBytes<'a> {
     algorithm: &'static dyn SignatureVerificationAlgorithm,
     chain: &'a [&'a Presented<'a>],

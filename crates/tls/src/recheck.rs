@@ -109,10 +109,11 @@ pub trait RecheckExt {
         now: UnixTime,
     ) -> Result<(), Error>;
 
-    /// Checks whether a new connection to `name` would accept this server at the time `now`.
+    /// Checks whether the server of an open connection to `name` would still pass TLS verification under the current settings, at the time
+    /// `now`.
     ///
-    /// `by_alpn` says whether the server was dialled by ALPN or with a type byte. If a new connection would be
-    /// plaintext, every server passes.
+    /// `by_alpn` is true if the connection began with TLS and chose its protocol by ALPN, and false if it began with Consul's byte that
+    /// selects TLS. If a new connection would be plaintext, every server passes.
     ///
     /// # Errors
     /// The error with which that connection would fail.
@@ -124,10 +125,11 @@ pub trait RecheckExt {
         now: UnixTime,
     ) -> Result<(), Error>;
 
-    /// As [`Tls::authorize_server`], for an open connection. An expiry since its handshake does not count.
+    /// Checks that the client of an open connection still counts as a server of this datacenter under the current CAs. A certificate that
+    /// has expired since the handshake still passes.
     ///
     /// # Errors
-    /// The same as for [`Tls::authorize_server`].
+    /// [`NotAServer`], under the rules of [`Tls::authorize_server`].
     fn reauthorize_server(&self, client: &VerifiedPeer) -> Result<(), NotAServer>;
 }
 

@@ -14,7 +14,7 @@ pub struct Settings {
     pub grpc: Policy,
     /// `datacenter`, part of the names in servers' certificates.
     pub datacenter: String,
-    /// `node_name`, part of the name of this server on ALPN routes.
+    /// `node_name`. Peers that dial this server with ALPN expect the name `<node>.server.<dc>.<domain>` in its certificate.
     pub node_name: String,
     /// `domain`; a trailing dot is left out, and empty means `consul`.
     pub domain: String,
@@ -35,18 +35,19 @@ impl Settings {
         names::server_name(&self.datacenter, &self.domain)
     }
 
-    /// Returns the name that this server's certificate needs on ALPN routes: `<node>.server.<dc>.<domain>`.
+    /// Returns the name that this server's certificate needs for peers that select a protocol by ALPN, as they do through a mesh gateway:
+    /// `<node>.server.<dc>.<domain>`.
     pub fn node_server_name(&self) -> String {
         names::node_server_name(&self.node_name, &self.datacenter, &self.domain)
     }
 }
 
-/// One listener's policy. Fields are named as in the stanza.
+/// The TLS settings of one listener. The fields correspond to the keys in Consul's `tls` configuration block.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Policy {
     /// `ca_file`: certificates of CAs, PEM. Takes precedence over `ca_path`.
     pub ca_file: Option<PathBuf>,
-    /// `ca_path`: a directory of such files, which is read recursively.
+    /// `ca_path`: a directory of PEM files with CA certificates, which is read recursively.
     pub ca_path: Option<PathBuf>,
     /// `cert_file`: this server's chain, PEM, the leaf first. Without `key_file` it is not read, as in Consul.
     pub cert_file: Option<PathBuf>,
@@ -66,13 +67,12 @@ pub struct Policy {
     pub verify_outgoing: bool,
     /// `verify_server_hostname`: the certificate of a dialled server must have the name of a server.
     pub verify_server_hostname: bool,
-    /// `use_auto_cert`, whose meaning depends on the listener.
+    /// `use_auto_cert`: use a certificate that is supplied in memory, as by auto-encrypt, if no certificate file is configured.
     ///
-    /// In `grpc`, the port presents the automatic certificate if no other is configured. The server port always does
-    /// that.
+    /// In `grpc`, it lets the gRPC port present that certificate. The server port presents it even without this setting.
     ///
-    /// In `internal_rpc`, it marks a client agent that gets its certificate from the servers. Outgoing connections then
-    /// present the automatic certificate, and `verify_incoming` needs no `cert_file`.
+    /// In `internal_rpc`, it marks a client agent that gets its certificate from the servers. Outgoing connections then present that
+    /// certificate, and `verify_incoming` needs no `cert_file`.
     pub use_auto_cert: bool,
 }
 
@@ -136,7 +136,7 @@ impl MinVersion {
         }
     }
 
-    /// Returns its value in the stanza.
+    /// Returns the TLS version as it is written in the setting `tls_min_version`.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Tls12 => "TLSv1_2",

@@ -12,12 +12,15 @@ use crate::{
     verify::{ServerVerifier, proves_tls12, proves_tls13, refused},
 };
 
-/// Verifies a target's certificate in the cases in which [`ServerVerifier`] would be stricter than Go.
+/// Verifies the certificate of a third-party server, such as the target of an HTTPS health check, where [`ServerVerifier`] would be
+/// stricter than Go.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum TargetVerifier {
-    /// `tls_skip_verify`. The handshake's signature is not checked either: it proves only that the target has the key of a
-    /// certificate that anyone could have made, and the provider cannot check it for small RSA keys or for SHA-1.
+    /// Accepts any server certificate, for the setting `tls_skip_verify`.
+    ///
+    /// The handshake's signature is not checked either. It proves only that the server has the key of a certificate that anyone could have
+    /// made, and rustls cannot check it for small RSA keys or for SHA-1.
     Skip,
     /// Requires a certificate from one of the pool's CAs that covers the given name. It is for names that rustls does
     /// not accept as a server name, such as `*.example.com`.

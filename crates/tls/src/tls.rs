@@ -26,15 +26,15 @@ use crate::{
 
 /// Certificates, CAs and policies, and every rustls configuration derived from them. Clones share them.
 ///
-/// During a reload, each call uses either the old generation or the new one, never a mix. Connections keep the configuration that
-/// they began with.
+/// During a reload, each call uses either the old configurations or the new ones, never a mix. Connections keep the configuration that they
+/// began with.
 #[derive(Clone, Debug)]
 pub struct Tls(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
     current: ArcSwap<Configs>,
-    /// Held while a new generation is built, so that concurrent changes do not undo each other.
+    /// Held while the rustls configurations are rebuilt, so that concurrent changes do not undo each other.
     reloading: Mutex<()>,
     held_back: Mutex<Option<HeldBack>>,
     /// True if these certificates belong to an application's own service, and not to a Consul node. See [`TlsExt::belong_to_service`].
@@ -46,7 +46,7 @@ struct Inner {
     connection_checks: ConnectionChecks,
 }
 
-/// Requests to check the open connections against the current configurations.
+/// The signal that tells open connections to verify their peers again after the TLS settings or certificate files have changed.
 #[cfg(feature = "tokio")]
 #[derive(Debug, Default)]
 struct ConnectionChecks {
@@ -99,7 +99,8 @@ impl Tls {
         self.renew().map(|_| self.check_connections())
     }
 
-    /// As [`Tls::reload`], but open connections are not checked. Returns true if something was swapped.
+    /// Reads the certificate files again, without asking open connections to verify their peers again. Returns true if the rustls
+    /// configurations were replaced.
     pub(crate) fn renew(&self) -> Result<bool, LoadError> {
         let swapped = self.make(|configs| (configs.source.settings.clone(), configs.source.automatic.clone()))?;
         self.log_concerns(swapped);
@@ -129,26 +130,26 @@ impl Tls {
         self.make(|configs| (configs.source.settings.clone(), automatic)).map(drop)
     }
 
-    /// Replaces `tls_ecdh_curves`. The new value is kept across reloads and updates.
+    /// Sets the allowed key exchange curves (`tls_ecdh_curves`). The new value is kept across reloads and updates.
     ///
     /// # Errors
-    /// The provider refuses them; the old configurations stay in use then.
+    /// rustls cannot build a configuration with these curves; the old configurations stay in use then.
     pub fn set_ecdh_curves(&self, curves: EcdhCurves) -> Result<(), LoadError> {
         self.change(|source| source.curves = curves)
     }
 
-    /// Replaces the thresholds at which the watch of the files logs an expiry.
+    /// Sets how long before a certificate's expiry the task that watches the certificate files logs a warning or an error.
     pub fn set_expiry_thresholds(&self, thresholds: crate::ExpiryThresholds) {
         *self.0.expiry_thresholds.lock().unwrap_or_else(PoisonError::into_inner) = thresholds;
     }
 
-    /// Returns the thresholds at which the watch of the files logs an expiry.
+    /// Returns how long before a certificate's expiry the task that watches the certificate files logs a warning or an error.
     pub fn expiry_thresholds(&self) -> crate::ExpiryThresholds {
         *self.0.expiry_thresholds.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Builds a new generation without rereading the files, so that a broken file cannot block a change in memory, such
-    /// as a renewed mesh certificate.
+    /// Applies `change` and rebuilds the rustls configurations. The certificate files are not read again, so a broken file cannot block a
+    /// change in memory, such as a renewed mesh certificate.
     fn change(&self, change: impl FnOnce(&mut Source)) -> Result<(), LoadError> {
         let _reloading = self.0.reloading.lock().unwrap_or_else(PoisonError::into_inner);
         let before = self.0.current.load();
@@ -305,17 +306,20 @@ pub trait TlsExt {
     /// Invalid PEM; the old configurations stay in use then.
     fn set_mesh_roots(&self, roots: Vec<String>) -> Result<(), LoadError>;
 
-    /// Replaces the server's leaf of the service mesh. The gRPC port presents it in place of the automatic certificate, and to
-    /// every client that dials `peering_name`: see [`incoming_peering`](Self::incoming_peering).
+    /// Replaces this server's certificate from the service mesh's CA.
+    ///
+    /// The gRPC port presents it to every client whose SNI is `peering_name`: see [`incoming_peering`](Self::incoming_peering). With
+    /// `use_auto_cert` and no certificate file, the port presents it to all other clients too.
     ///
     /// # Errors
     /// Invalid PEM, or a key of another certificate; the old configurations stay in use then.
     fn set_mesh_leaf(&self, peering_name: &str, leaf: Pair) -> Result<(), LoadError>;
 
-    /// Lets clients connect without a certificate from now on, and still verifies one that is shown. No port of a node uses it.
+    /// Lets clients connect without a certificate from now on, and still verifies a certificate that is presented. It is for applications'
+    /// own servers: Consul agents do not call it.
     ///
     /// # Errors
-    /// The provider fails; the old configurations stay in use then.
+    /// rustls cannot build the new configurations; the old ones stay in use then.
     fn admit_anonymous_clients(&self) -> Result<(), LoadError>;
 
     /// Declares that these certificates belong to a user's service, and not to a node.
@@ -330,7 +334,7 @@ pub trait TlsExt {
     /// It asks for no client certificate, because peered clusters authenticate with secrets.
     fn incoming_peering(&self, server_name: Option<&str>) -> Option<Arc<ServerConfig>>;
 
-    /// Returns each CA of `tls.internal_rpc`'s files, as PEM.
+    /// Returns each CA certificate from `ca_file` or `ca_path` of the `tls.internal_rpc` settings, as PEM.
     fn manual_ca_pems(&self) -> Vec<String>;
 
     /// As [`Tls::update`], but open connections are not checked.
@@ -339,7 +343,8 @@ pub trait TlsExt {
     /// As [`Tls::update`].
     fn update_for_new_connections(&self, settings: Settings) -> Result<(), LoadError>;
 
-    /// Notifies the [`connection_checks`](Self::connection_checks), if the settings or the files have changed since the last call.
+    /// Tells open connections to verify their peers again, through the channel [`connection_checks`](Self::connection_checks), if the TLS
+    /// settings or certificate files have changed since the last call.
     fn check_connections(&self);
 
     /// Returns a receiver that is notified after an explicit reload.

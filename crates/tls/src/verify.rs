@@ -1,4 +1,4 @@
-//! Certificate verifiers for rustls, based on a [`Pool`].
+//! rustls verifiers that check client and server certificates against a [`Pool`] of trusted CAs.
 use std::sync::Arc;
 
 use rustls::{
@@ -18,7 +18,7 @@ use crate::{
     provider::provider,
 };
 
-/// Verifies that a client's certificate is signed by a CA of the pool.
+/// A rustls verifier that requires a client's certificate to chain to one of the trusted CAs in `pool`.
 #[derive(Debug)]
 pub(crate) struct Clients {
     pool: Pool,
@@ -149,10 +149,10 @@ pub fn proves_tls12(
     .map_err(|error| with_true_cause(error, leaf))
 }
 
-/// As [`proves_tls12`], for TLS 1.3.
+/// Checks that a signature of a TLS 1.3 handshake proves possession of `leaf`'s key.
 ///
 /// # Errors
-/// The same as for [`proves_tls12`].
+/// [`CertificateError::BadSignature`] if it does not; others if the signature cannot be checked here.
 pub fn proves_tls13(
     message: &[u8],
     leaf: &CertificateDer<'_>,
@@ -175,7 +175,7 @@ fn with_true_cause(error: Error, leaf: &CertificateDer<'_>) -> Error {
     }
 }
 
-/// Returns the error of a certificate, with a cause that rustls has no variant for.
+/// Builds a rustls error that rejects a certificate with the message `cause`, for reasons that rustls has no variant for.
 pub(crate) fn refused(cause: String) -> Error {
     CertificateError::Other(OtherError(Arc::new(std::io::Error::other(cause)))).into()
 }

@@ -18,9 +18,9 @@ use tokio::{
 
 use crate::{LoadError, Tls, error_text::date_of, expiry::Urgency};
 
-/// Default interval between checks of the files.
+/// The default interval at which the certificate files are polled for changes.
 pub const EVERY: Duration = Duration::from_secs(5);
-/// Shortest interval between checks.
+/// The shortest interval at which the certificate files are polled for changes.
 pub const EVERY_MIN: Duration = Duration::from_millis(10);
 /// Interval between warnings that a certificate expires soon.
 pub const SAY_SOON_EVERY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -35,7 +35,7 @@ pub async fn watch(tls: Tls, every: Duration) {
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut warned_at: Option<Instant> = None;
     tls.log_concerns(true);
-    // Set at once, not after the first check, so that the first scrape of a new server has the metric.
+    // Set the certificate expiry gauge before the first poll of the files, so that the first metrics scrape of a new server has it.
     if report(&tls, SystemTime::now(), true) {
         warned_at = Some(Instant::now());
     }
@@ -111,7 +111,7 @@ pub struct Watch {
     failing: Option<Failing>,
 }
 
-/// Result of a check of the files.
+/// The result of polling the certificate files once for changes.
 #[derive(Debug)]
 pub enum Look {
     /// Nothing changed, or the files still have a fault that was already reported.
@@ -133,7 +133,7 @@ struct Failing {
     reported: Option<String>,
 }
 
-/// Number of checks that must find broken files before they are reported.
+/// The number of consecutive polls in which the certificate files must fail to load before the failure is reported.
 pub const SETTLING_LOOKS: u32 = 2;
 
 impl Watch {
@@ -145,7 +145,7 @@ impl Watch {
     /// Checks the files' metadata, and reloads if a file has changed. It also reloads if the last attempt found broken
     /// files, or held back a certificate because of its dates. In all other cases no file is read.
     pub fn look(&mut self) -> Look {
-        // Taken before the reload, so that the next check sees changes made while it reads.
+        // Record the files' metadata before reloading them, so that the next poll notices a file that changes during the reload.
         let found = Some(identities(self.tls.files()));
         if found == self.seen && self.failing.is_none() && !self.tls.holds_back() {
             return Look::Same;

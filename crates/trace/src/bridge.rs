@@ -5,13 +5,13 @@ use crate::Context;
 
 static INSTALLED: OnceLock<Bridge> = OnceLock::new();
 
-/// Access to the current span of another tracing library. Every context that this crate enters is entered there too, so
-/// that library's current span is always the innermost one.
+/// Hooks into another tracing library, such as OpenTelemetry. When this crate makes a span current, it does so in that library too, so that
+/// library's current span is always the innermost one.
 #[derive(Clone, Copy, Debug)]
 pub struct Bridge {
-    /// Makes a context current in the other library, until the result is dropped.
+    /// Makes a trace context current in the bridged tracing library, such as OpenTelemetry, until the returned guard is dropped.
     pub enter: fn(&Context) -> Box<dyn Any>,
-    /// Returns the other library's current span.
+    /// Returns the current span of the bridged tracing library, such as OpenTelemetry.
     pub current: fn() -> Option<Context>,
 }
 
@@ -26,8 +26,9 @@ impl Bridge {
         INSTALLED.get()
     }
 
-    /// Merges this crate's current context, `own`, with the other library's. The other library's span becomes the
-    /// parent. If both belong to the same trace, the result keeps the recording state of `own`.
+    /// Merges this crate's current trace context, `own`, with the current span of the bridged tracing library, such as OpenTelemetry.
+    ///
+    /// That span becomes the parent. If both belong to the same trace, the result keeps the recording state of `own`.
     pub(crate) fn innermost(&self, own: Option<Context>) -> Option<Context> {
         match (own, (self.current)()) {
             (Some(own), Some(other)) if own.parent.span_id == other.parent.span_id => {

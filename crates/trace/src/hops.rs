@@ -31,7 +31,8 @@ struct State {
     /// contained any.
     received: Option<String>,
     is_claimed: bool,
-    /// The name of this node, which is set once the caller is permitted to see the collected spans.
+    /// The node name that labels this process's spans. It is `None` until the RPC's caller has been authorized to receive the call's spans
+    /// with the response.
     node: Option<String>,
 }
 
@@ -71,12 +72,13 @@ impl Hops {
         self.state().received.clone()
     }
 
-    /// Encodes the collected spans for the response. The text is empty unless the caller is permitted to see them.
+    /// Encodes the spans that were recorded for one RPC as JSON objects, to be returned to its caller with the response. The text is empty
+    /// unless that caller has been authorized to see them.
     pub fn encode(&self) -> String {
         let state = self.state();
         let mut text = String::new();
         let Some(node) = &state.node else { return text };
-        // Outer spans finish last and matter most, so go in reverse: the size limit then drops inner spans.
+        // Outer spans finish last and matter most, so go in reverse. If the text would exceed `HOPS_BYTES_MAX`, inner spans are dropped.
         let own = state.own.iter().rev().map(|record| to_json(record, node));
         for part in own.chain(state.received.clone()) {
             if text.len() + part.len() <= HOPS_BYTES_MAX {

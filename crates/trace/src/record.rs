@@ -55,17 +55,17 @@ impl From<i64> for Value {
 pub struct Record {
     /// The span's trace ID and span ID.
     pub id: TraceParent,
-    /// The `tracestate` of its parent.
+    /// The W3C `tracestate` header that the span has inherited from its parent span.
     pub state: Option<Arc<str>>,
-    /// ID of its parent; zero for the root of a trace.
+    /// The ID of the parent span; zero for the root of a trace.
     pub parent_id: u64,
     /// The parent is a span of another process.
     pub has_remote_parent: bool,
-    /// Its name.
+    /// The span's name, such as the RPC method.
     pub name: Cow<'static, str>,
-    /// Its role.
+    /// Whether the span handles a request, sends a request, or times a step within the process.
     pub kind: Kind,
-    /// Its beginning, by this machine's clock.
+    /// The span's start time, by this machine's clock.
     pub start: SystemTime,
     /// The span's duration, measured with the monotonic clock.
     pub duration: Duration,

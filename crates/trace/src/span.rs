@@ -62,7 +62,7 @@ impl Span {
         }
         let is_remote = caller.is_some();
         let mut context = caller.unwrap_or_else(|| Context::remote(TraceParent::random(), false));
-        // The caller is a recorded call in this process, so this request is one of its steps.
+        // The request comes from a call that this process is already tracing, so it gets an internal child span, not a server span.
         if context.call.is_some() {
             return context.child(name(), Kind::Internal);
         }
@@ -70,8 +70,8 @@ impl Span {
         match decision {
             Some(Decision::Sampled) => context.parent.is_sampled = true,
             Some(Decision::NotSampled) => context.parent.is_sampled = false,
-            // Leave the caller's flag unchanged. The rate limit protects only this process, and clearing the flag would
-            // make every downstream service drop its spans too.
+            // Leave the sampled flag of the incoming `traceparent` unchanged. The rate limit on traces protects only this process, and
+            // clearing the flag would make every downstream service drop its spans too.
             Some(Decision::Limited) | None => {}
         }
         let is_exported = decision == Some(Decision::Sampled);
@@ -184,7 +184,8 @@ impl Span {
         Instrumented { future, span: self }
     }
 
-    /// As [`instrument`](Self::instrument), and gives the span the class of the future's error. It is `cancelled` if the future is dropped.
+    /// Makes the span current whenever `future` is polled, and sets the span's `error.type` if the future returns an error. If the future
+    /// is dropped before it completes, `error.type` is `cancelled`.
     #[inline]
     pub fn instrument_fallible<F: Future>(mut self, future: F) -> Fallible<F> {
         self.set_error(Some("cancelled"));
@@ -216,7 +217,7 @@ impl SpanExt for Span {
 }
 
 impl Context {
-    /// Records a step that is over already, such as one that another thread has timed.
+    /// Records a child span for work that has already finished, such as work that another thread has timed.
     pub fn record(&self, name: &'static str, time: Range<Instant>) {
         if let Some(Open { mut record, began }) = self.clone().child(name.into(), Kind::Internal).take() {
             record.start -= began.saturating_duration_since(time.start);

@@ -18,7 +18,8 @@ pub const BAGGAGE_BYTES_MAX: usize = 8192;
 pub(crate) struct List {
     bytes_max: usize,
     members_max: usize,
-    /// A member may have tabs around its separators. They are forwarded as spaces, because gRPC allows no tab.
+    /// True if the header's `key=value` members may contain tabs, as in `baggage`. They are forwarded as spaces, because gRPC metadata
+    /// allows no tab.
     allows_tabs: bool,
 }
 
@@ -26,7 +27,8 @@ pub(crate) const STATE: List = List { bytes_max: STATE_BYTES_MAX, members_max: 3
 pub(crate) const BAGGAGE: List = List { bytes_max: BAGGAGE_BYTES_MAX, members_max: 64, allows_tabs: true };
 
 impl List {
-    /// Joins the values of the header to one list, without the members that are not `key=value` in printable ASCII.
+    /// Joins all values of a `tracestate` or `baggage` header into one comma-separated list. Members are dropped if they are not
+    /// `key=value` in printable ASCII, or exceed the limits.
     pub(crate) fn join(&self, values: impl IntoIterator<Item: AsRef<[u8]>>) -> Option<Arc<str>> {
         let mut list = String::new();
         let mut members_left = self.members_max;

@@ -21,7 +21,7 @@ pub enum GrpcListener {
 }
 
 impl GrpcListener {
-    /// The word that tables and docs use for it.
+    /// Returns the listener's name as it is shown in method listings and documentation.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Internal => "internal",
@@ -33,11 +33,12 @@ impl GrpcListener {
 
 /// All that is known about a gRPC method before it is called.
 ///
-/// Dispatch, rate limits, metrics and docs are derived from [`GrpcRow::row`], as for net/rpc. The other fields apply
+/// The field `row` has the same form as for a net/rpc method, and drives dispatch, rate limits, metrics and docs. The other fields apply
 /// only to gRPC.
 #[derive(Debug, PartialEq, Eq)]
 pub struct GrpcRow {
-    /// Facts that both RPC systems have. The name is `package.Service.Method`; request and reply are full names of messages.
+    /// The properties that gRPC and net/rpc methods share, such as the rate limit class. The name is `package.Service.Method`, and the
+    /// request and reply are full protobuf message names.
     pub row: MethodRow,
     /// Path in HTTP/2: `/package.Service/Method`.
     pub path: &'static str,
@@ -61,7 +62,7 @@ pub trait GrpcMethod {
     const ROW: &'static GrpcRow;
 }
 
-/// Facts about a method from its protobuf descriptor: the part of a row that is generated.
+/// The properties of a gRPC method that are generated from its protobuf descriptor, such as its path and message types.
 #[derive(Clone, Copy, Debug)]
 pub struct GrpcFacts {
     /// `package.Service.Method`.
@@ -72,9 +73,9 @@ pub struct GrpcFacts {
     pub operation: Operation,
     /// The method's subsystem, according to its rate limit annotation in the protobuf file.
     pub category: Category,
-    /// As [`GrpcRow::client_streaming`].
+    /// True if the client sends a stream of requests rather than one.
     pub client_streaming: bool,
-    /// As [`GrpcRow::server_streaming`].
+    /// True if the server sends a stream of replies rather than one.
     pub server_streaming: bool,
     /// Full name of the request message.
     pub request: &'static str,
@@ -84,19 +85,19 @@ pub struct GrpcFacts {
     pub meaning: &'static str,
 }
 
-/// Where a gRPC method is served, how it is forwarded, and which ACLs it checks. The protobuf descriptor lacks this
-/// part of a row, so it is written by hand.
+/// Where a gRPC method is served, how it is forwarded, and which ACLs it checks. The protobuf descriptor does not say this, so it is
+/// declared separately for each method.
 #[derive(Clone, Copy, Debug)]
 pub struct GrpcDuty {
-    /// As in [`GrpcFacts::name`].
+    /// The gRPC method's full name, `package.Service.Method`.
     pub name: &'static str,
     /// The listeners on which the method is offered.
     pub listeners: &'static [GrpcListener],
     /// The servers that finally handle a call of the method.
     pub answered_by: AnsweredBy,
-    /// As [`MethodRow::forwarded_as`].
+    /// Whether a call is forwarded to another server as a read or as a write. `None` if it is never forwarded.
     pub forwarded_as: Option<Operation>,
-    /// As [`MethodRow::acl`].
+    /// Names of the ACL checks and filters that the method applies. This is only documentation, and enforces nothing.
     pub acl: &'static [&'static str],
 }
 
@@ -128,8 +129,7 @@ impl GrpcDuty {
 }
 
 impl GrpcRow {
-    /// Creates the row of a unary method that is neither forwarded nor rate limited. It is for services that are not
-    /// Consul's, and for tests.
+    /// Describes a unary gRPC method that is neither forwarded nor rate limited. It is for services that are not Consul's, and for tests.
     ///
     /// Override fields with struct update syntax: `GrpcRow { server_streaming: true, ..GrpcRow::bare(…) }`.
     ///

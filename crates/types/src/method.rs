@@ -38,7 +38,7 @@ macro_rules! categories {
             /// Every category, in the order of declaration.
             pub const ALL: &[Category] = &[$(Self::$name,)*];
 
-            /// Consul's own word for it, empty for [`Category::None`].
+            /// Returns Consul's name for this rate limit category, such as `KV`. It is empty for [`Category::None`].
             pub const fn as_str(self) -> &'static str {
                 match self {
                     $(Self::$name => $word,)*
@@ -89,7 +89,7 @@ categories! {
     PreparedQuery = "PreparedQuery",
     /// Consul's v2 resource API.
     Resource = "Resource",
-    /// Lists of servers.
+    /// The methods with which a client discovers the cluster's servers.
     ServerDiscovery = "ServerDiscovery",
     /// Sessions.
     Session = "Session",
@@ -107,7 +107,7 @@ impl fmt::Display for Category {
     }
 }
 
-/// Common options that a request carries.
+/// Which of Consul's common option structs an RPC request embeds: `QueryOptions` for a read, `WriteRequest` for a write, or neither.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Options {
     /// Options of a query: wait index and time, consistency, filter, token.
@@ -157,20 +157,20 @@ impl AnsweredBy {
 pub struct MethodRow {
     /// The full name as a client sends it, for example `KVS.Get`.
     pub name: &'static str,
-    /// Effect on state.
+    /// Whether the rate limiter counts the method as a read or as a write, or exempts it.
     pub operation: Operation,
-    /// The subsystem to which it belongs.
+    /// The subsystem to which the RPC method belongs, such as the catalog or the KV store.
     pub category: Category,
     /// True if Consul declares the operation and category of this method. Otherwise they are Consul's defaults for
     /// unlisted methods.
     pub rate_mapped: bool,
-    /// Common options that its request carries.
+    /// Whether the method's request carries query options, write options or neither.
     pub options: Options,
-    /// True if it supports blocking queries.
+    /// True if the method supports blocking queries, which wait for a change.
     pub blocking: bool,
-    /// True if it supports the consistency mode `stale`.
+    /// True if the method supports stale reads, which any server may answer from its own state.
     pub stale: bool,
-    /// True if it supports the consistency mode `consistent`.
+    /// True if the method supports consistent reads, for which the leader first confirms with a quorum that it still leads.
     pub consistent: bool,
     /// The servers that finally handle a call of the method.
     pub answered_by: AnsweredBy,
@@ -181,7 +181,7 @@ pub struct MethodRow {
     pub carries_token: bool,
     /// Names of the ACL checks and filters that the method applies. This is only documentation, and enforces nothing.
     pub acl: &'static [&'static str],
-    /// Part of the server port on which it is offered.
+    /// The kind of connection on which the method is served: regular net/rpc, net/rpc without a client certificate, or gRPC.
     pub listener: Listener,
     /// Consul's name of the request's type.
     pub arg: &'static str,
@@ -189,12 +189,13 @@ pub struct MethodRow {
     pub reply: &'static str,
     /// True if the reply carries query metadata: the index, whether the leader is known, and the consistency level.
     pub reply_has_query_meta: bool,
-    /// Names of the raft message types it writes.
+    /// Names of the Raft message types that the method appends to the Raft log.
     pub raft: &'static [&'static str],
 }
 
 impl MethodRow {
-    /// Creates the row of a plain read with only a name. It is for services that are not Consul's, and for tests.
+    /// Describes an RPC method by its name alone: a read without options that is never forwarded. It is for services that are not Consul's,
+    /// and for tests.
     ///
     /// Override fields with struct update syntax:
     /// `MethodRow { operation: Operation::Write, ..MethodRow::bare("Greeter.Hello") }`.

@@ -1,6 +1,6 @@
 //! Suggestions for a misspelt name: the known name that is nearest.
 
-/// Names are compared up to this many characters.
+/// The edit distance between a misspelt name and a known name uses only this many leading characters of each, to bound its cost.
 const COMPARED_CHARS_MAX: usize = 64;
 
 /// Returns the largest edit [`distance`] at which a known name is still suggested for `name`.

@@ -1,4 +1,4 @@
-//! Lets the layers in front of a handler learn when a call really ends, which may be long after the handler has
+//! Lets middleware learn when an RPC's response is complete. For a blocking query or a stream, that may be long after the handler has
 //! returned.
 
 /// A handler's response, which may still be in progress. A layer uses this trait to learn when the call really ends.

@@ -1,4 +1,4 @@
-//! Texts that must never be printed.
+//! A string type for secrets, such as ACL tokens and gossip keys, that keeps them out of logs and debug output.
 
 use std::fmt;
 

@@ -4,7 +4,7 @@
 //! and none of them comes from a `Display` implementation that someone might reword. Errors of the codec are in a table
 //! of the msgpack crate, and are wrapped with [`WireText::other`].
 //!
-//! Source: Consul 1.21.4, and the golden cases of the groups `netrpc`, `status`, `kv`, `catalog`, `wan`, `cluster` and
+//! Source: Consul 1.21.4, and its recorded responses in the golden test groups `netrpc`, `status`, `kv`, `catalog`, `wan`, `cluster` and
 //! `rate-*`.
 
 use std::{borrow::Cow, fmt};
@@ -21,7 +21,7 @@ pub struct WireText(Cow<'static, str>);
 /// A row of [`WIRE_TEXTS`]: the template of an error text.
 #[derive(Debug)]
 pub struct Phrase {
-    /// Name of the constant or function that makes it.
+    /// Name of the `WireText` constant or constructor for this error text, such as `NO_LEADER`.
     pub name: &'static str,
     /// The text; `{...}` marks what is filled in.
     pub template: &'static str,
@@ -94,24 +94,24 @@ wire_texts! {
         /// A client requested its configuration through auto-config, which the server has not enabled.
         AUTO_CONFIG_DISABLED = "Auto Config is disabled" => Report;
 
-        /// A KV write without a key where one is needed.
+        /// The error for a KV write without a key where one is needed.
         MUST_PROVIDE_KEY = "Must provide key" => Report;
-        /// A request about a node that does not name it.
+        /// The error for a request about a node that does not name the node.
         MUST_PROVIDE_NODE = "Must provide node" => Report;
-        /// A node without an address in a registration that is to change the node.
+        /// The error for a registration that is to change the node, but has no node address.
         MUST_PROVIDE_ADDRESS = "Must provide address if SkipNodeUpdate is not set" => Report;
-        /// A query for a service's instances that does not name it.
+        /// The error for a query for a service's instances that does not name the service.
         MUST_PROVIDE_SERVICE_NAME = "Must provide service name" => Report;
         /// A query for a gateway, or for the gateways of a service, has no name.
         MUST_PROVIDE_GATEWAY_NAME = "Must provide gateway name" => Report;
-        /// A service to register that has neither name nor id.
+        /// The error for registering a service that has neither a name nor an ID.
         MUST_PROVIDE_SERVICE_SERVICE = "Must provide service name (Service.Service)" => Report;
-        /// A service to register that has an id but no name.
+        /// The error for registering a service that has an ID but no name.
         MUST_PROVIDE_SERVICE_FOR_ID =
             "Must provide service name (Service.Service) when service ID is provided" => Report;
         /// A service's address is a wildcard (`0.0.0.0`, `::`).
         INVALID_SERVICE_ADDRESS = "Invalid service address" => Report;
-        /// A registration on behalf of a peered cluster, which only peering itself may make.
+        /// The error for a catalog registration that sets `PeerName`. Only cluster peering itself may register a peer's records.
         PEER_NAME_IN_REGISTRATION = "cannot register requests with PeerName in them" => Report;
         /// A query for a service's health checks has a tag filter, which that query does not support.
         NO_TAG_FILTER = "Tag filtering is not supported" => Report;
@@ -122,12 +122,12 @@ wire_texts! {
             "Cannot register services and checks for multiple peer names in one registration request" => Report;
         /// A request lists the service names of a peered cluster, which is not supported.
         PEERED_SERVICE_NAMES = "listing service names imported from a peer is not supported" => Report;
-        /// A lock or unlock that names no session.
+        /// The error for a KV lock or unlock that names no session.
         MISSING_SESSION = "missing session" => Report;
 
         /// A transaction operation has no type.
         UNKNOWN_OPERATION_TYPE = "unknown operation type" => Report;
-        /// A write in the legacy form of intentions, which config entries have replaced.
+        /// The error for a write in the legacy form of intentions, which config entries have replaced.
         LEGACY_INTENTIONS_ARE_DISABLED =
             "Legacy intention modifications are disabled after the config entry migration." => Report;
         /// A keyring operation other than a list has `LocalOnly` set.
@@ -153,7 +153,7 @@ wire_texts! {
         SUBSCRIPTION_RIGHTS_CHANGED = "subscription closed by server, ACL change occurred" => TryLater;
         /// The server has closed a subscription, because it is shutting down.
         SUBSCRIPTION_STOPPED = "subscription closed by server, server is shutting down" => AskAnother;
-        /// A subscription that names no subject.
+        /// The error for a subscription that asks neither for one subject, such as a service name, nor for the whole topic.
         NO_SUBJECT = "either WildcardSubject or NamedSubject.Key is required" => Report;
 
         /// A request to create a session names no node.
@@ -164,10 +164,10 @@ wire_texts! {
         MISSING_SESSION_ID = "Missing session ID" => Report;
         /// A session, a service or a check refers to a node that is not registered.
         MISSING_NODE_REGISTRATION = "Missing node registration" => Report;
-        /// A session that names a check without an id.
+        /// The error for a session that names a health check without an ID.
         SESSION_CHECK_WITHOUT_ID =
             "failed check lookup: index error: object is missing a value for this index" => Report;
-        /// A query for a node's sessions names no node.
+        /// The error for a query for a node's sessions that has no node name.
         SESSIONS_OF_NO_NODE =
             "failed session lookup: index error: object is missing a value for this index" => Report;
 
@@ -187,9 +187,9 @@ wire_texts! {
         SIDECAR_WITH_ID = "A SidecarService cannot specify an ID as this is managed by the agent" => Report;
         /// A sidecar service has a sidecar service of its own.
         SIDECAR_IN_SIDECAR = "A SidecarService cannot have a nested SidecarService" => Report;
-        /// An exposed path that is empty.
+        /// The error for an empty path in a proxy's `expose.paths`.
         EXPOSE_EMPTY_PATH = "expose.paths: empty path exposed" => Report;
-        /// Two exposed paths on one port.
+        /// The error for two of a proxy's exposed paths that have the same listener port.
         EXPOSE_DUPLICATE_PORT = "expose.paths: duplicate listener ports exposed" => Report;
         /// An upstream has no destination name.
         UPSTREAM_WITHOUT_NAME = "upstream destination name cannot be empty" => Report;
@@ -203,10 +203,10 @@ wire_texts! {
         /// An upstream names both a datacenter and a partition.
         UPSTREAM_DATACENTER_AND_PARTITION =
             "upstreams cannot target another datacenter in non default partition" => Report;
-        /// An upstream in a peered cluster and in a partition that is not the service's own.
+        /// The error for an upstream in a peered cluster and in a partition that is not the service's own.
         UPSTREAM_PEER_AND_PARTITION =
             "upstreams must target peers in the same partition as the service" => Report;
-        /// An upstream both in a peered cluster and in another datacenter.
+        /// The error for an upstream that names both a peered cluster and a datacenter.
         UPSTREAM_PEER_AND_DATACENTER =
             "upstream cannot specify both destination peer and datacenter" => Report;
     }
@@ -232,7 +232,7 @@ wire_texts! {
         unknown_kv_operation(operation: &str) = "unknown KV operation: {operation}" => Report;
         /// A KV operation that is valid only within a transaction.
         invalid_kvs_operation(operation: &str) = "Invalid KVS operation '{operation}'" => Report;
-        /// A session that does not exist. The session is quoted as Go quotes a string.
+        /// The error for a session that does not exist. The session is quoted as Go quotes a string.
         invalid_session(session: GoQuoted<'_>) = "invalid session {session}" => Report;
 
         /// A check-and-set operation in a transaction failed, because the key's modify index has changed. `verb` is
@@ -254,7 +254,7 @@ wire_texts! {
         /// A transaction requires that a session holds a key, but that session does not.
         txn_other_session(key: GoQuoted<'_>, held: GoQuoted<'_>, asked: GoQuoted<'_>) =
             "failed session check for key {key}, current session {held} != {asked}" => Report;
-        /// A transaction requires a modify index that the key does not have.
+        /// The error for a transaction that expects a KV key to have the modify index `asked`, while the key has the index `held`.
         txn_other_index(key: GoQuoted<'_>, held: u64, asked: u64) =
             "failed index check for key {key}, current modify index {held} != {asked}" => Report;
         /// A transaction reads a node that does not exist.
@@ -306,17 +306,18 @@ wire_texts! {
 
         /// A request names a peered cluster, but the method does not support that.
         peer_not_supported(peer: GoQuoted<'_>) = "this endpoint does not support specifying a peer: {peer}" => Report;
-        /// An event that is too large for gossip.
+        /// The error for a user event that is too large for gossip.
         event_too_large(most: usize) =
             "error broadcasting event: user event exceeds configured limit of {most} bytes before encoding" => Report;
 
-        /// A subscription to a whole topic that does not exist.
+        /// The error for a subscription to a whole topic that does not exist.
         unknown_topic(topic: &str) = "unknown topic {topic}" => Report;
         /// A wildcard subscription to a topic that requires a subject.
         topic_without_wildcard(topic: &str) = "topic {topic} does not support wildcard subscriptions" => Report;
         /// A subscription names a subject, but the topic supports only wildcard subscriptions.
         topic_only_as_a_whole(topic: &str) = "topic {topic} can only be consumed using WildcardSubject" => Report;
-        /// A subscription to one subject of a topic that has none, or does not exist.
+        /// The error for a subscription that names a subject, such as a service name, on a topic that does not exist or is not divided into
+        /// subjects.
         topic_without_subjects(topic: &str) = "cannot construct subject for topic {topic}" => Report;
 
         /// The state machine refused a session.
@@ -346,17 +347,17 @@ wire_texts! {
         /// A session names a check that is critical already.
         check_in_state(check: &str, state: &str) = "Check '{check}' is in {state} state" => Report;
 
-        /// A node's id that is not a UUID; `cause` says how.
+        /// The error for a node ID that is not a UUID; `cause` says why.
         bad_node_id(cause: &str) = "Bad node ID: {cause}" => Report;
         /// A registration contains a check that belongs to a different node than the one being registered.
         check_of_other_node(check_node: &str, check: &str, node: &str) =
             "Node '{check_node}' for check '{check}' doesn't match register request node '{node}'" => Report;
-        /// A check of a service that the node does not have.
+        /// The error for registering a health check for a service that its node does not have.
         unknown_service_of_check(service: &str, check: &str) =
             "Unknown service ID '{service}' for check ID '{check}'" => Report;
-        /// A service to remove that the node does not have.
+        /// The error for deregistering a service that the node does not have.
         unknown_service_id(service: &str) = "Unknown service ID '{service}'" => Report;
-        /// A check to remove that the node does not have.
+        /// The error for deregistering a health check that the node does not have.
         unknown_check_id(check: &str) = "Unknown check ID '{check}'" => Report;
         /// The state machine rejects a check whose node does not exist or does not match. `node` is the name in the
         /// state store.
@@ -366,12 +367,12 @@ wire_texts! {
         failed_inserting_node(cause: &str) = "failed inserting node: {cause}" => Report;
         /// The state machine refuses a service.
         failed_inserting_service(cause: &str) = "failed inserting service: {cause}" => Report;
-        /// A filter expression that does not parse; `cause` is the parser's own text, position first.
+        /// The error for a filter expression that does not parse; `cause` is the parser's own text, position first.
         bad_filter(cause: &str) = "Failed to create boolean expression evaluator: {cause}" => Report;
 
         /// A proxy has neither a port nor a socket path.
         kind_without_listener(kind: &str) = "Port or SocketPath must be set for a {kind}" => Report;
-        /// A gateway without a port.
+        /// The error for registering a gateway without a port.
         kind_without_port(kind: &str) = "Port must be non-zero for a {kind}" => Report;
         /// A gateway has a sidecar service.
         kind_with_sidecar(kind: &str) = "A {kind} cannot have a sidecar service defined" => Report;
@@ -384,12 +385,12 @@ wire_texts! {
         /// An exposed path with a protocol that cannot be exposed. Consul lists the allowed ones in random order.
         expose_bad_protocol(protocol: &str, path: &str) =
             "protocol '{protocol}' not supported for path: {path}, must be in: [http http2]" => Report;
-        /// A directory for a proxy's metrics socket that is longer than a socket's path may be.
+        /// The error for a proxy whose metrics socket directory is too long for the path of a Unix domain socket.
         metrics_socket_dir_too_long(length: usize, max: usize) =
             "Proxy.Config: envoy_hcp_metrics_bind_socket_dir length {length} exceeds max {max}" => Report;
-        /// Two upstreams for one destination.
+        /// The error for a proxy with two upstreams for the same destination.
         duplicate_upstream(upstream: &str) = "upstreams cannot contain duplicates of {upstream}" => Report;
-        /// Two upstreams on one address.
+        /// The error for a proxy with two upstreams on the same local address.
         duplicate_upstream_address(address: GoQuoted<'_>) =
             "upstreams cannot contain duplicates by local bind address and port or unix path; {address} is specified twice"
             => Report;
@@ -403,8 +404,9 @@ impl WireText {
         (!text.is_empty()).then_some(Self(Cow::Owned(text)))
     }
 
-    /// Wraps a text that is not in the table, such as a library's message on which no peer matches. An empty text
-    /// becomes `unknown error`, because it would otherwise mean success.
+    /// Wraps an error text that is not one of the protocol's fixed texts, such as a library's message on which no peer matches.
+    ///
+    /// An empty text becomes `unknown error`, because it would otherwise mean success.
     pub fn other(text: impl Into<Cow<'static, str>>) -> Self {
         let text = text.into();
         Self(if text.is_empty() { Cow::Borrowed("unknown error") } else { text })

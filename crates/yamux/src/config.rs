@@ -94,22 +94,23 @@ pub struct Config {
     /// Receive window of each stream in bytes. The minimum is 256 KiB, the initial window that a peer assumes; a lower value is
     /// raised to it. The window is fixed, unless this is the default, [`ADAPTIVE_WINDOW`].
     pub window_bytes: u32,
-    /// See [`ACCEPT_BACKLOG`].
+    /// The maximum number of outgoing streams that the peer has not acknowledged yet, and of incoming streams that wait to be accepted. The
+    /// default is [`ACCEPT_BACKLOG`].
     pub accept_backlog: u32,
-    /// See [`STREAMS_MAX`].
+    /// The maximum number of streams in a session, opened by either side. The default is [`STREAMS_MAX`].
     pub streams_max: u32,
     /// Maximum number of bytes that all streams together may buffer beyond their send windows.
     ///
     /// The limit is checked before a write, so one write of any size succeeds while the session is below it. Once the
     /// limit is reached, a stream that writes beyond its window is reset.
     pub backlog_bytes_max: usize,
-    /// See [`KEEPALIVE_INTERVAL`]; `None` sends no keepalive pings.
+    /// Time without input after which the peer is pinged; `None` sends no keepalive pings. The default is [`KEEPALIVE_INTERVAL`].
     pub keepalive_interval: Option<Duration>,
-    /// See [`WRITE_TIMEOUT`].
+    /// The base time to wait for a pong, or for a stalled write to make progress. See [`WRITE_TIMEOUT`], the default.
     pub write_timeout: Duration,
-    /// See [`STREAM_OPEN_TIMEOUT`]; `None` waits for ever.
+    /// Time to wait for the peer to acknowledge a new stream; `None` waits for ever. See [`STREAM_OPEN_TIMEOUT`], the default.
     pub stream_open_timeout: Option<Duration>,
-    /// See [`STREAM_CLOSE_TIMEOUT`]; `None` waits for ever.
+    /// Time to wait for the peer's FIN after this side's FIN; `None` waits for ever. See [`STREAM_CLOSE_TIMEOUT`], the default.
     pub stream_close_timeout: Option<Duration>,
 }
 

@@ -4,7 +4,8 @@ use crate::session::StreamKey;
 use std::collections::VecDeque;
 use std::time::Instant;
 
-/// The minimum queue length at which the entries of streams that have stopped waiting are swept out.
+/// The minimum length of the timer queue at which obsolete timers are swept out, such as the open timeout of a stream that has been
+/// acknowledged.
 const SWEEP_FROM: usize = 32;
 
 /// Streams and their deadlines, with lazy deletion. The entry of a stream that no longer waits stays until it reaches
@@ -16,7 +17,8 @@ pub(crate) struct Deadlines {
 }
 
 impl Deadlines {
-    /// Adds a deadline that is not before any added earlier. `waits` returns true for live entries.
+    /// Adds a stream's deadline, which must not be before any added earlier. If the queue is long, it first drops the timers of the streams
+    /// for which `waits` returns false, as they are no longer needed.
     pub(crate) fn push(&mut self, at: Instant, key: StreamKey, streams: usize, waits: impl Fn(StreamKey) -> bool) {
         if self.queue.len() >= SWEEP_FROM.max(2 * streams) {
             self.queue.retain(|(_, key)| waits(*key));

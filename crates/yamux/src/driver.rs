@@ -41,20 +41,21 @@ use tokio::time::Sleep;
 
 /// Amount of unwritten output at which writes to streams start to wait.
 ///
-/// Streams share this space round robin. In each write to the connection, one stream gets as many bytes as the
-/// connection accepts in a short time, which is 16 KiB on a slow link. The requests of a net/rpc client have two
-/// further allowances of the same size: one for their first frames, and one for their later frames.
+/// Streams share this space round robin. In each write to the connection, one stream gets as many bytes as the connection accepts in a
+/// short time, which is 16 KiB on a slow link. A net/rpc client's queued requests do not count towards this limit. Each write may add this
+/// many bytes again for the first frames of new requests, and once more for the later frames of unfinished requests.
 pub const OUTPUT_WRITERS_MAX: usize = 256 * 1024;
 /// Amount of unwritten output at which the driver stops reading from the connection. The space above the streams' data
 /// is for pongs, resets of refused streams, and window updates.
 pub const OUTPUT_BYTES_MAX: usize = 1024 * 1024;
 
-/// Bytes that the driver reads or writes before it yields to the thread's other tasks. This is well above one window,
-/// because tokio wakes a second worker thread whenever a task yields.
+/// Bytes that the connection's task reads or writes before it yields to other tasks.
+///
+/// This is well above a stream's initial window of 256 KiB, because each yield makes tokio wake a second worker thread.
 const BYTES_PER_POLL: usize = 1024 * 1024;
-/// Number of reads after which the driver yields, however small the reads are.
+/// The number of socket reads after which the connection's task yields to other tasks, however small the reads are.
 const READS_PER_POLL: usize = 16;
-/// After a read that wakes several streams' readers, the driver lets them run first, so that their next writes share a
+/// After a socket read that wakes several streams' readers, the connection's task lets them run first, so that their next writes share a
 /// system call.
 ///
 /// It does so only if the read averages at most this many bytes for each reader. See [`Driver::receive`].
@@ -221,7 +222,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
             // Reading resumes when [`Self::poll_output`] makes room.
             return Ok(Poll::Pending);
         }
-        // The read is also limited to the `room` in the output, because each ping adds a pong of its own length.
+        // Read no more bytes than the output has free space for. If the input were all pings, it would queue as many bytes of pongs.
         let wanted = if status.next_read == Some(NextRead::Header) { HEADER_BYTES } else { ReadBuffer::BYTES };
         let polled = match self.poll_read_in_place(cx, status.next_read, space) {
             Some(polled) => polled,
@@ -242,8 +243,10 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
         }
     }
 
-    /// Reads a large frame directly into the buffer of its reply. Returns `None` if there is no such buffer. Otherwise
-    /// returns the number of bytes read, and how many of them were moved to `space` and still need parsing.
+    /// Reads the payload of a large frame from the socket directly into the buffer in which its stream collects an RPC reply.
+    ///
+    /// Returns `None` if there is no such buffer. Otherwise returns the number of bytes read, and how many of them were moved to the
+    /// general read buffer, `space`, and still need parsing.
     #[inline]
     fn poll_read_in_place(
         &mut self,

@@ -30,7 +30,7 @@ pub enum SessionError {
     Flag {
         /// The stream's ID.
         stream: StreamId,
-        /// The flag and the state.
+        /// The frame flag that arrived, such as a second FIN, and the stream state that does not allow it.
         #[source]
         violation: Violation,
     },

@@ -43,13 +43,16 @@ impl Flags {
 
     // The following flags are proconsul's additions to yamux. HashiCorp's implementation ignores them.
 
-    /// The flags that negotiate an extension of the protocol that is spoken on the streams, one for each version.
+    /// The ping flags that negotiate an extension of the application protocol, such as net/rpc's compact encoding. There is one flag for
+    /// each version.
     ///
     /// A ping offers a version with that version's flag and
     /// all earlier flags, and the pong accepts the offer with the same flags.
     pub(crate) const EXTENSIONS: [Self; 2] = [Self(0x0100), Self(0x0800)];
-    /// Means RST to a proconsul peer, if it is a frame's only flag. It is sent while a real RST could still make a
-    /// Consul server close the session.
+    /// Means RST to a proconsul peer, if it is a frame's only flag.
+    ///
+    /// It cancels a new stream, because a Consul server closes the whole session if a real RST arrives before it has read the stream's
+    /// first byte.
     pub(crate) const CANCEL: Self = Self(0x0200);
     /// On a go-away: the sender has responded to every request that it began to handle, and will handle no other.
     pub(crate) const DRAINED: Self = Self(0x0400);

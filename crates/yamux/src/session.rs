@@ -163,12 +163,12 @@ impl<T> Session<T> {
         &self.config
     }
 
-    /// Returns the embedder's data of a stream.
+    /// Returns the value that the session's owner has attached to a stream, or `None` if the stream is gone.
     pub fn get(&self, stream: StreamKey) -> Option<&T> {
         self.stream(stream).map(|stream| &stream.data)
     }
 
-    /// Returns the embedder's data of a stream.
+    /// Returns the value that the session's owner has attached to a stream, mutably, or `None` if the stream is gone.
     pub fn get_mut(&mut self, stream: StreamKey) -> Option<&mut T> {
         self.stream_mut(stream).map(|stream| &mut stream.data)
     }
@@ -227,12 +227,12 @@ impl<T> Session<T> {
         self.iter().map(|(key, _)| key)
     }
 
-    /// Returns the streams with the embedder's data, in no particular order.
+    /// Returns each stream's key with the value that the session's owner has attached to it, in no particular order.
     pub fn iter(&self) -> impl Iterator<Item = (StreamKey, &T)> + '_ {
         self.streams.iter().map(|(slot, stream)| (key_of(slot, stream), &stream.data))
     }
 
-    /// Returns the streams with the embedder's data, in no particular order.
+    /// Returns each stream's key with the value that the session's owner has attached to it, mutably, in no particular order.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = (StreamKey, &mut T)> + '_ {
         self.streams.iter_mut().map(|(slot, stream)| (key_of(slot, stream), &mut stream.data))
     }
@@ -288,7 +288,7 @@ impl<T> Session<T> {
         drop(self.release(stream));
     }
 
-    /// Removes a stream and returns the embedder's data. A stream that is not closed yet is reset.
+    /// Removes a stream and returns the value that the session's owner has attached to it. A stream that is not closed yet is reset.
     pub fn release(&mut self, stream: StreamKey) -> Option<T> {
         let (id, state) = self.stream(stream).map(|stream| (stream.id, stream.state))?;
         if !matches!(state, StreamState::Closed | StreamState::Reset) {
@@ -367,7 +367,7 @@ impl<T> Session<T> {
         Some(data)
     }
 
-    /// Frees a stream's ID and drops its backlog. Its slot stays until the stream is removed.
+    /// Frees a stream's wire ID and drops its unsent data. Its entry in `streams`, and so its key, stays valid until the stream is removed.
     fn unlink(&mut self, key: StreamKey) {
         let Some(stream) = self.stream_mut(key) else { return };
         let (id, backlog) = (stream.id, stream.backlog.take());

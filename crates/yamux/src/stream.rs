@@ -104,7 +104,7 @@ impl Flag {
 pub struct Violation {
     /// State of the stream.
     pub state: StreamState,
-    /// Flag that came.
+    /// The frame flag from the peer that the stream's state does not allow, such as a second FIN.
     pub flag: Flag,
 }
 
@@ -135,7 +135,8 @@ pub(crate) enum Reading {
     Items,
     /// The stream carries calls whose replies are read whole.
     Replies,
-    /// As `Replies`, and the peer already has credit for the rest of the current reply, so no window update is due.
+    /// The stream carries RPC replies that are read whole, and the peer's send window already covers the rest of the current reply, so no
+    /// window update is due.
     ReplyWithinWindow,
 }
 

@@ -16,8 +16,7 @@ pub const CALL_BACKOFF: Backoff = Backoff { first: Duration::from_millis(50), mo
 pub struct RouterOptions {
     /// Settings of the router's connection pool.
     pub pool: PoolOptions,
-    /// For how long a failing call is retried: see [`HOLD`]. With zero, a call gets only transparent retries, which resend a request that
-    /// no server has read, and the retries of its retry policy.
+    /// For how long a failing call is retried: see [`HOLD`]. With zero, only transparent retries and the retries of a retry policy remain.
     pub hold: Duration,
     /// Backoff before a retry, once the call has failed at every server of its datacenter.
     pub backoff: Backoff,

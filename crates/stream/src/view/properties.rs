@@ -19,15 +19,15 @@ use crate::{End, Limits, Publisher, Snapshot, Subscription};
 enum Step {
     /// A write to the server's state. Each key is set to its value, or deleted if the value is `None`.
     Write(Vec<(u8, Option<u8>)>),
-    /// The subscriber receives so many messages.
+    /// A test step that delivers up to this many pending messages to the subscriber.
     Deliver(u8),
     /// The connection is lost.
     Cut,
     /// The server forgets its history.
     Forget,
-    /// The next message comes twice.
+    /// An injected fault: the next message for the subscriber is delivered twice.
     Repeat,
-    /// The next two batches arrive in the wrong order.
+    /// An injected fault: if the subscriber's next two messages are event batches, they are delivered in the wrong order.
     Exchange,
 }
 
@@ -43,12 +43,13 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     vec(step, 0..80)
 }
 
-/// A publisher with the state at each index, and its subscriber.
+/// The test fixture: a publisher, one subscriber with its materialized view, and the server's state at every index, to check the view
+/// against.
 struct Pair {
     states: BTreeMap<u64, BTreeMap<u8, u8>>,
     publisher: Publisher<(), Changes>,
     subscription: Subscription<Changes>,
-    /// Messages on their way.
+    /// Messages that the publisher has sent and the subscriber has not received yet.
     sent: VecDeque<Message<Changes>>,
     view: View<Latest>,
 }
@@ -81,7 +82,7 @@ impl Pair {
         self.subscription = subscribe(&mut self.publisher, &self.states, self.view.subscribe());
     }
 
-    /// Sends what the subscription has; `false` if it has ended.
+    /// Moves the subscription's ready messages to the in-flight queue `sent`. Returns false if the subscription has ended.
     fn send(&mut self) -> bool {
         loop {
             match self.subscription.poll_next(&mut Context::from_waker(Waker::noop())) {
@@ -92,7 +93,8 @@ impl Pair {
         }
     }
 
-    /// Passes the next messages to the view, which subscribes again after a violation and after the subscription's end.
+    /// Delivers up to `count` messages to the subscriber's materialized view. Subscribes again if the view rejects a message or the
+    /// subscription has ended.
     fn deliver(&mut self, count: usize) {
         for _ in 0..count {
             let is_open = self.send();
@@ -123,8 +125,8 @@ fn subscribe(
 }
 
 proptest! {
-    /// Every value that a reader gets equals the server's state at the reported index. Once the faults stop, the reader gets the newest
-    /// state.
+    /// Every value that a reader gets equals the server's state at the reported index. Once connections are no longer cut, and messages no
+    /// longer repeated or reordered, the reader gets the newest state.
     #[test]
     fn a_reading_is_the_state_at_its_index(steps in steps()) {
         let mut pair = Pair::new();

@@ -1,20 +1,21 @@
 //! Messages that break the rules of a subscription.
 use std::{error::Error, fmt};
 
-/// A message that contradicts the earlier messages of its subscription. The view must be rebuilt from a new snapshot.
+/// A message that contradicts the earlier messages of its subscription. The subscriber's materialized view, its local copy of the state,
+/// must be rebuilt from a new snapshot.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Violation {
     /// A batch has the same index as the view's state.
     Duplicate {
-        /// The index.
+        /// The Raft index of the batch of events that arrived twice.
         index: u64,
     },
-    /// A batch with a lower index than the state.
+    /// A batch of events has a lower Raft index than the subscriber has already applied.
     Backwards {
         /// Index of the batch.
         index: u64,
-        /// Index of the state.
+        /// The Raft index up to which the subscriber had already applied events.
         after: u64,
     },
     /// An event's index differs from its batch's index.
@@ -24,7 +25,7 @@ pub enum Violation {
         /// Index of the event.
         event: u64,
     },
-    /// An event of another topic, or with content that cannot be used.
+    /// The subscriber cannot apply an event, because it is not of the subscribed topic or its content is unusable.
     Event {
         /// Index of the event.
         index: u64,
@@ -42,7 +43,7 @@ pub enum Violation {
     SnapshotBehindBatch {
         /// The index in the end-of-snapshot message.
         index: u64,
-        /// Index of the batch.
+        /// The Raft index of a batch of events in the snapshot, which is higher than the snapshot's own index.
         batch: u64,
     },
     /// A snapshot is larger than the view's limit.

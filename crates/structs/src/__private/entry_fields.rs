@@ -34,9 +34,11 @@ impl fmt::Display for Series {
 /// How a config entry field from a Consul version after 1.21 affects proxies, and so what is lost if another program drops the field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// The field tunes a proxy. Without it the same requests reach the same services.
+    /// The config entry field only tunes a proxy, as a limit does. If the field is dropped, the same requests still reach the same
+    /// services.
     Tuning,
-    /// The field affects routing or security. Without it, requests take another route, or connections use different TLS settings or no TLS.
+    /// The config entry field affects routing or security. If the field is dropped, requests take another route, or connections use
+    /// different TLS settings or no TLS.
     Essential,
     /// The field is stored and returned by reads, but it does not affect the configuration of any proxy.
     StoredOnly,
@@ -53,7 +55,7 @@ pub struct NewerField {
     pub shape: fn() -> Shape,
     /// The first Consul release series that has the field.
     pub since: Series,
-    /// How the field affects proxies in proconsul.
+    /// Whether this config entry field tunes the proxies that proconsul configures, changes their routing or security, or is only stored.
     pub effect: Effect,
     /// Returns true if an encoded value has the field's type.
     pub accepts: fn(&[u8]) -> bool,
@@ -70,7 +72,7 @@ impl<T: Serialize + DeserializeOwned> Key<T> {
         decoding_leniently(|| from_slice::<Option<T>>(value)).ok().flatten()
     }
 
-    /// Sets the field, or removes it.
+    /// Stores `value` under this key in `rest`, a struct's map of unknown fields. `None` removes the key.
     pub fn set(&self, rest: &mut Rest, value: Option<T>) {
         match value.and_then(|value| to_vec(&value).ok()) {
             Some(encoded) => rest.insert(GoStr::from_static(self.0), Verbatim::from_encoding(encoded.into())),
@@ -138,13 +140,13 @@ fields! {
     EXT_PROC: Vec<ExtProcFilter> = "ExtProc" in ["HttpFilters"], (2, 1), StoredOnly;
 }
 
-/// Value of [`EXT_AUTHZ`].
+/// The `ExtAuthz` setting of a config entry, which turns external authorization on or off for an API gateway or an HTTP route's rule.
 #[derive(Wire, Clone, Debug, Default)]
 pub struct ExtAuthz {
     enabled: Option<bool>,
 }
 
-/// Item of [`EXT_PROC`].
+/// The settings of one Envoy external processing filter, in the `ExtProc` list of an HTTP route's rule.
 #[derive(Wire, Clone, Debug, Default)]
 pub struct ExtProcFilter {
     stat_prefix: GoStr,
@@ -229,7 +231,7 @@ pub struct UsedField {
     pub path: String,
     /// The first Consul release series that has the field, or `None` if the field is not listed in [`FIELDS`].
     pub since: Option<Series>,
-    /// How the field affects proxies in proconsul.
+    /// Whether this config entry field tunes the proxies that proconsul configures, changes their routing or security, or is only stored.
     pub effect: Effect,
 }
 

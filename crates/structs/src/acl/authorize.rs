@@ -19,7 +19,7 @@ text_set! {
         Key = "key",
         /// The keys that gossip is encrypted with.
         Keyring = "keyring",
-        /// Nodes, by their name.
+        /// The ACL permission applies to catalog nodes, identified by the node name.
         Node = "node",
         /// Cluster-level operator functions, such as Raft and autopilot configuration.
         Operator = "operator",
@@ -27,9 +27,9 @@ text_set! {
         Mesh = "mesh",
         /// Prepared queries, by their name.
         Query = "query",
-        /// Services, by their name.
+        /// The ACL permission applies to services, identified by the service name.
         Service = "service",
-        /// Sessions, by their node.
+        /// The ACL permission applies to sessions, identified by the name of the node that they belong to.
         Session = "session",
         /// Peerings with other clusters.
         Peering = "peering",

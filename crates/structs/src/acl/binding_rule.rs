@@ -18,9 +18,9 @@ text_set! {
         Service = "service",
         /// A node identity.
         Node = "node",
-        /// A role, if there is a role with that name.
+        /// The login's token gets the ACL role that the binding rule's `bind_name` names, if that role exists.
         Role = "role",
-        /// A policy, if there is a policy with that name.
+        /// The login's token gets the ACL policy that the binding rule's `bind_name` names, if that policy exists.
         Policy = "policy",
         /// A templated policy, which is generated from a built-in template.
         TemplatedPolicy = "templated-policy",

@@ -9,7 +9,7 @@ text_set! {
     pub enum AclReplicationType {
         /// Only policies are replicated.
         Policies = "policies",
-        /// Policies and roles are replicated.
+        /// ACL policies and roles are replicated from the primary datacenter, but tokens are not.
         Roles = "roles",
         /// Policies, roles and tokens are replicated.
         Tokens = "tokens",

@@ -137,7 +137,8 @@ macro_rules! config_entries {
         }
 
         impl Serialize for ConfigEntry {
-            /// Serializes the entry without a preceding kind, so the decoder must learn the kind in some other way.
+            /// Serializes only the config entry's fields. The name of its kind, such as `service-defaults`, is not written in front of
+            /// them, so the decoder must learn the kind in some other way.
             fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
                 match self {
                     $(Self::$kind(entry) => entry.serialize(to),)+

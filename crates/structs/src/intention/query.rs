@@ -61,44 +61,44 @@ pub struct IntentionMatchEntry {
 /// The source and destination of a call for which `Intention.Check` decides whether intentions allow it.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct IntentionQueryCheck {
-    /// See [`super::Intention::source_ns`].
+    /// Namespace of the source (calling) service. `default` or empty in Consul's community edition.
     #[wire("SourceNS")]
     pub source_ns: GoStr,
-    /// See [`super::Intention::source_name`].
+    /// Name of the source (calling) service.
     pub source_name: GoStr,
-    /// See [`super::Intention::destination_ns`].
+    /// Namespace of the destination (called) service. `default` or empty in Consul's community edition.
     #[wire("DestinationNS")]
     pub destination_ns: GoStr,
-    /// See [`super::Intention::destination_name`].
+    /// Name of the destination (called) service.
     pub destination_name: GoStr,
-    /// See [`super::Intention::source_partition`].
+    /// Admin partition of the source (calling) service. `default` or empty in Consul's community edition.
     pub source_partition: GoStr,
-    /// See [`super::Intention::destination_partition`].
+    /// Admin partition of the destination (called) service. `default` or empty in Consul's community edition.
     pub destination_partition: GoStr,
-    /// See [`super::Intention::source_type`].
+    /// Type of the call's source. The only known type is `consul`, a service in the catalog.
     pub source_type: IntentionSourceType,
 }
 
 /// Source and destination of one intention.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct IntentionQueryExact {
-    /// See [`super::Intention::source_ns`].
+    /// Namespace of the source (calling) service. `default` or empty in Consul's community edition.
     #[wire("SourceNS")]
     pub source_ns: GoStr,
-    /// See [`super::Intention::source_name`].
+    /// Name of the source (calling) service.
     pub source_name: GoStr,
-    /// See [`super::Intention::destination_ns`].
+    /// Namespace of the destination (called) service. `default` or empty in Consul's community edition.
     #[wire("DestinationNS")]
     pub destination_ns: GoStr,
-    /// See [`super::Intention::destination_name`].
+    /// Name of the destination (called) service.
     pub destination_name: GoStr,
-    /// See [`super::Intention::source_partition`].
+    /// Admin partition of the source (calling) service. `default` or empty in Consul's community edition.
     pub source_partition: GoStr,
-    /// See [`super::Intention::destination_partition`].
+    /// Admin partition of the destination (called) service. `default` or empty in Consul's community edition.
     pub destination_partition: GoStr,
-    /// See [`super::Intention::source_peer`].
+    /// Name of the cluster peer of the source (calling) service. Empty for the local cluster.
     pub source_peer: GoStr,
-    /// See [`super::Intention::source_sameness_group`].
+    /// Sameness group of the source: a named group of clusters whose services of the same name count as one service.
     pub source_sameness_group: GoStr,
 }
 

@@ -48,23 +48,23 @@ pub struct PartitionSpecificRequest {
 /// A node with all its services and health checks.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct NodeInfo {
-    /// See [`Node::id`].
+    /// The node's ID, a UUID. It may be empty.
     #[wire("ID")]
     pub id: GoStr,
-    /// See [`Node::node`].
+    /// The node's name.
     pub node: GoStr,
-    /// See [`Node::partition`].
+    /// The node's admin partition. Partitions are a Consul Enterprise feature.
     pub partition: GoStr,
-    /// See [`Node::peer_name`].
+    /// Name of the cluster peer that the node was imported from. Empty for a node of the local cluster.
     pub peer_name: GoStr,
-    /// See [`Node::address`].
+    /// The node's address.
     #[wire(carrier)]
     pub address: GoStr,
-    /// See [`Node::tagged_addresses`].
+    /// Additional addresses of the node, keyed by a tag such as `lan` or `wan`.
     pub tagged_addresses: Map<GoStr>,
-    /// See [`Node::meta`].
+    /// The node's key/value metadata.
     pub meta: Map<GoStr>,
-    /// The services on it.
+    /// The service instances that are registered on the node.
     pub services: List<Shared<NodeService>>,
     /// Checks of the node and of the services.
     pub checks: List<Shared<HealthCheck>>,

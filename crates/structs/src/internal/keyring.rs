@@ -14,7 +14,7 @@ text_set! {
     pub enum KeyringOp {
         /// Lists the installed gossip keys.
         List = "list",
-        /// Installs a key, so that messages encrypted with it can be decrypted.
+        /// Adds a key to the gossip keyring, so that gossip messages encrypted with that key can be decrypted.
         Install = "install",
         /// Makes an installed key the primary key, which encrypts outgoing messages.
         Use = "use",

@@ -120,7 +120,8 @@ fn fields(of: &StructShape, given: Map<String, Value>, loose: bool) -> Value {
     Value::Object(fields)
 }
 
-/// Resolves the JSON key `name` to a field of the struct. Returns the field's name, and whether `name` matched it exactly.
+/// Finds the field of the struct `of` that the JSON key `name` refers to. Returns the field's name, with true for an exact match, or false
+/// for an alias or a match that ignores case and underscores.
 fn key(of: &StructShape, name: &str) -> Option<(&'static str, bool)> {
     let is_exact = |key: &'static str| key == name || shown(Form::Cli, of, key) == name;
     if let Some(field) = of.fields.iter().find(|field| is_exact(field.key)) {

@@ -19,8 +19,10 @@ const ENTRY: &str = "Entry";
 const ENTRIES: &str = "Entries";
 const KIND: &str = "Kind";
 
-/// Converts a message with config entries to JSON. `content` holds its msgpack values in the order given by `layout`. Trailing bytes are
-/// ignored, as in Consul.
+/// Converts an RPC message that carries config entries, such as the reply of `ConfigEntry.List`, to JSON.
+///
+/// `content` is several msgpack values in sequence, and `layout` says which: for example a count, the entries' kind, and a map of fields.
+/// Trailing bytes are ignored, as in Consul.
 pub(super) fn from_wire(
     seed: Seed<'_>,
     layout: Layout,
@@ -56,8 +58,8 @@ pub(super) fn from_wire(
     }
 }
 
-/// Decodes the next msgpack value as a config entry of the kind `word`, and returns it as JSON. `key` is the message's field that holds
-/// entries.
+/// Decodes the next msgpack value as a config entry, and returns it as JSON. `word` is the entry's kind, such as `service-defaults`. `key`
+/// names the field of the struct `of` that holds such entries.
 fn entry(
     seed: Seed<'_>,
     of: &StructShape,
@@ -71,7 +73,9 @@ fn entry(
     }
 }
 
-/// Decodes the map of the message's other fields into a JSON object, and adds the already decoded `value` to it under `key`.
+/// Finishes decoding an RPC reply whose config entries are encoded before its other fields.
+///
+/// It decodes the map of those other fields into a JSON object, and inserts the entries, `value`, under `key`.
 fn remaining_fields(
     seed: Seed<'_>,
     of: &StructShape,
@@ -98,8 +102,10 @@ fn one_of(of: &StructShape, key: &str) -> Option<&'static OneOf> {
     }
 }
 
-/// Encodes the JSON of a message with config entries as msgpack values, in the order given by `layout`. The caller wraps them in a byte
-/// string.
+/// Converts an RPC message that carries config entries, such as the request of `ConfigEntry.Apply`, from JSON to msgpack.
+///
+/// The result is several msgpack values in sequence, and `layout` says which: for example the entry's kind and then a map of fields. The
+/// caller wraps them in a byte string.
 pub(super) fn to_wire(
     reader: &mut Reader<'_>,
     layout: Layout,
@@ -186,7 +192,8 @@ fn word_of(
     }
 }
 
-/// Returns the sequence of msgpack values for a message with the given `layout` that has no config entries and zero values in all fields.
+/// Encodes the empty form of an RPC message that carries config entries: no entries, and zero values in all fields. `layout` says whether
+/// an entry count, a kind or both precede the map of fields.
 pub(super) fn zero(layout: Layout, of: &StructShape) -> Vec<u8> {
     let parts = match layout {
         Layout::WordThenFields => vec![Node::text(""), zero::fields(of, &[])],

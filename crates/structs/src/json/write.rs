@@ -251,7 +251,8 @@ pub(super) struct Fields<'a, 's> {
 }
 
 impl Fields<'_, '_> {
-    /// Returns the seed that decodes `field`. The tag from the enclosing message is forwarded only to a field that holds a tagged union.
+    /// Returns the serde `DeserializeSeed` that decodes `field`. If the enclosing message has supplied a union's tag, such as a config
+    /// entry's kind, only a field that holds a tagged union gets that tag.
     fn seed(&self, field: &FieldShape) -> Seed<'_> {
         let mut seed = self.seed;
         if !reaches_one_of((field.shape)()) {

@@ -4,7 +4,7 @@ use proconsul_msgpack::{Shape, StructShape, Time};
 
 use super::{node::Node, sequence};
 
-/// The zero value of a shape.
+/// Returns Go's zero value, such as 0, `""` or nil, for the type that `shape` describes, as a msgpack value.
 pub(super) fn zero(shape: Shape) -> Node {
     match shape {
         Shape::Bool => Node::Bool(false),
@@ -25,7 +25,8 @@ pub(super) fn zero(shape: Shape) -> Node {
     }
 }
 
-/// All fields but some, each its zero value.
+/// Returns a msgpack map with Go's zero value for each field of the struct `of`. The fields named in `but`, and those that are omitted when
+/// empty, are left out.
 pub(super) fn fields(of: &StructShape, but: &[&str]) -> Node {
     let written = of.fields.iter().filter(|field| !field.omit_empty && !but.contains(&field.key));
     Node::Map(

@@ -5,19 +5,20 @@ use proconsul_types::{AnsweredBy, Category, Listener, MethodRow, Operation, Opti
 /// Builder for a row of the RPC method table.
 pub(super) struct Draft(MethodRow);
 
-/// Starts the table row of a read with query options. The leader answers it, unless the method and the request allow a stale read.
+/// Starts describing an RPC method that reads and takes query options. The leader answers it, unless the method and the request allow a
+/// stale read.
 pub(super) const fn query(name: &'static str, category: Category, arg: &'static str, reply: &'static str) -> Draft {
     let draft = plain(name, category, arg, reply).forwarded_as(Operation::Read);
     Draft(MethodRow { options: Options::Query, ..draft.0 })
 }
 
-/// Starts the table row of a write, which carries an ACL token and is forwarded to the leader.
+/// Starts describing an RPC method that writes. Its request carries an ACL token and is forwarded to the leader.
 pub(super) const fn write(name: &'static str, category: Category, arg: &'static str, reply: &'static str) -> Draft {
     let draft = plain(name, category, arg, reply).forwarded_as(Operation::Write).rated(Operation::Write);
     Draft(MethodRow { options: Options::Write, ..draft.0 })
 }
 
-/// Starts the table row of a read without options, which the receiving server answers itself.
+/// Starts describing an RPC method that reads and takes no query options, such as `Status.Ping`. The receiving server answers it.
 pub(super) const fn plain(name: &'static str, category: Category, arg: &'static str, reply: &'static str) -> Draft {
     Draft(MethodRow {
         name,
@@ -104,7 +105,7 @@ impl Draft {
         Self(MethodRow { raft, ..self.0 })
     }
 
-    /// The finished row.
+    /// Finishes the builder, and returns the method's entry for the table of RPC methods.
     pub(super) const fn row(self) -> MethodRow {
         self.0
     }

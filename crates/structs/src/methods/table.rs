@@ -18,7 +18,7 @@ pub const METHOD_COUNT: usize = 118;
 
 /// Every net/rpc method of Consul, sorted by name. A method's position in this array is the index that identifies it elsewhere.
 pub static METHODS: [MethodRow; METHOD_COUNT] = [
-    // ACL
+    // The `ACL` RPC service: tokens, policies, roles, auth methods, binding rules and logins.
     write("ACL.AuthMethodDelete", Acl, "structs.ACLAuthMethodDeleteRequest", "bool")
         .acl(&["ACLWriteAllowed"])
         .raft(&["ACLAuthMethodDeleteRequestType"])
@@ -133,7 +133,7 @@ pub static METHODS: [MethodRow; METHOD_COUNT] = [
         .acl(&["ACLReadAllowed", "filterACLWithAuthorizer"])
         .row(),
     write("ACL.TokenSet", Acl, "structs.ACLTokenSetRequest", "structs.ACLToken").acl(&["ACLWriteAllowed"]).row(),
-    // AutoConfig
+    // The `AutoConfig` RPC service, which gives a new client agent its first configuration.
     plain(
         "AutoConfig.InitialConfiguration",
         AutoConfig,
@@ -144,9 +144,9 @@ pub static METHODS: [MethodRow; METHOD_COUNT] = [
     .insecure()
     .acl(&["Authorize"])
     .row(),
-    // AutoEncrypt
+    // The `AutoEncrypt` RPC service, which signs the TLS certificates of client agents.
     write("AutoEncrypt.Sign", AutoConfig, "structs.CASignRequest", "structs.SignedResponse").insecure().row(),
-    // Catalog
+    // The `Catalog` RPC service, which registers and lists nodes and services.
     write("Catalog.Deregister", Catalog, "structs.DeregisterRequest", "struct {}")
         .acl(&["NodeWriteAllowed", "ServiceWriteAllowed", "vetDeregisterWithACL"])
         .raft(&["DeregisterRequestType"])
@@ -188,7 +188,7 @@ pub static METHODS: [MethodRow; METHOD_COUNT] = [
         .stale()
         .acl(&["ServiceReadAllowed"])
         .row(),
-    // ConfigEntry
+    // The `ConfigEntry` RPC service, which stores and reads config entries, such as `service-defaults`.
     write("ConfigEntry.Apply", ConfigEntry, "structs.ConfigEntryRequest", "bool")
         .acl(&["CanWrite"])
         .raft(&["ConfigEntryRequestType"])
@@ -223,7 +223,7 @@ pub static METHODS: [MethodRow; METHOD_COUNT] = [
     .blocking()
     .acl(&["ServiceReadAllowed"])
     .row(),
-    // ConnectCA
+    // The `ConnectCA` RPC service: the service mesh's certificate authority.
     query("ConnectCA.ConfigurationGet", ConnectCa, "structs.DCSpecificRequest", "structs.CAConfiguration")
         .stale()
         .acl(&["OperatorWriteAllowed"])
@@ -238,7 +238,7 @@ pub static METHODS: [MethodRow; METHOD_COUNT] = [
     write("ConnectCA.SignIntermediate", ConnectCa, "structs.CASignRequest", "string")
         .acl(&["OperatorWriteAllowed"])
         .row(),
-    // Coordinate
+    // The `Coordinate` RPC service: network coordinates, from which round-trip times between nodes are estimated.
     plain("Coordinate.ListDatacenters", Coordinate, "struct {}", "[]structs.DatacenterMap").row(),
     query("Coordinate.ListNodes", Coordinate, "structs.DCSpecificRequest", "structs.IndexedCoordinates")
         .blocking()
@@ -251,12 +251,12 @@ pub static METHODS: [MethodRow; METHOD_COUNT] = [
     write("Coordinate.Update", Coordinate, "structs.CoordinateUpdateRequest", "struct {}")
         .acl(&["NodeWriteAllowed"])
         .row(),
-    // DiscoveryChain
+    // The `DiscoveryChain` RPC service, which compiles a service's routing rules from its config entries.
     query("DiscoveryChain.Get", DiscoveryChain, "structs.DiscoveryChainRequest", "structs.DiscoveryChainResponse")
         .blocking()
         .acl(&["ServiceReadAllowed"])
         .row(),
-    // FederationState
+    // The `FederationState` RPC service, through which federated datacenters share their mesh gateways.
     write("FederationState.Apply", FederationState, "structs.FederationStateRequest", "bool")
         .acl(&["OperatorWriteAllowed"])
         .raft(&["FederationStateRequestType"])
@@ -278,7 +278,7 @@ pub static METHODS: [MethodRow; METHOD_COUNT] = [
     .blocking()
     .acl(&["filterACL"])
     .row(),
-    // Health
+    // The `Health` RPC service, which lists health checks, and service instances with their checks.
     query("Health.ChecksInState", Health, "structs.ChecksInStateRequest", "structs.IndexedHealthChecks")
         .blocking()
         .acl(&["filterACL"])
@@ -295,7 +295,7 @@ pub static METHODS: [MethodRow; METHOD_COUNT] = [
         .blocking()
         .acl(&["ServiceRead", "filterACL"])
         .row(),
-    // Intention
+    // The `Intention` RPC service: the rules that allow or deny calls between services.
     write("Intention.Apply", Intention, "structs.IntentionRequest", "string")
         .acl(&["CanWrite"])
         .raft(&["IntentionRequestType"])
@@ -316,7 +316,7 @@ pub static METHODS: [MethodRow; METHOD_COUNT] = [
         .blocking()
         .acl(&["IntentionReadAllowed"])
         .row(),
-    // Internal
+    // The `Internal` RPC service: methods for agents and the web UI, such as catalog dumps and keyring operations.
     query(
         "Internal.AssignManualServiceVIPs",
         None,
@@ -401,7 +401,7 @@ pub static METHODS: [MethodRow; METHOD_COUNT] = [
         .blocking()
         .acl(&["IntentionDefaultAllow", "ServiceReadAllowed", "filterACL"])
         .row(),
-    // KVS
+    // The `KVS` RPC service: the key/value store.
     write("KVS.Apply", Kv, "structs.KVSRequest", "bool")
         .acl(&["KeyReadAllowed", "KeyWriteAllowed", "KeyWritePrefixAllowed"])
         .raft(&["KVSRequestType"])
@@ -412,7 +412,7 @@ pub static METHODS: [MethodRow; METHOD_COUNT] = [
         .blocking()
         .acl(&["KeyListAllowed"])
         .row(),
-    // Operator
+    // The `Operator` RPC service: Raft membership, autopilot and usage counts.
     query("Operator.AutopilotGetConfiguration", Operator, "structs.DCSpecificRequest", "structs.AutopilotConfig")
         .stale()
         .rated(Exempt)
@@ -451,7 +451,7 @@ pub static METHODS: [MethodRow; METHOD_COUNT] = [
         .unmapped()
         .acl(&["OperatorReadAllowed"])
         .row(),
-    // PreparedQuery
+    // The `PreparedQuery` RPC service, which stores and executes named service lookups.
     write("PreparedQuery.Apply", PreparedQuery, "structs.PreparedQueryRequest", "string")
         .acl(&["PreparedQueryWriteAllowed"])
         .raft(&["PreparedQueryRequestType"])
@@ -494,7 +494,7 @@ pub static METHODS: [MethodRow; METHOD_COUNT] = [
         .blocking()
         .acl(&["filterACL"])
         .row(),
-    // Session
+    // The `Session` RPC service: sessions, which hold locks on KV keys.
     write("Session.Apply", Session, "structs.SessionRequest", "string")
         .acl(&["SessionWriteAllowed"])
         .raft(&["SessionRequestType"])
@@ -517,12 +517,12 @@ pub static METHODS: [MethodRow; METHOD_COUNT] = [
         .rated(Write)
         .acl(&["SessionWriteAllowed"])
         .row(),
-    // Status
+    // The `Status` RPC service, which answers pings and reports the Raft leader, peers and statistics.
     query("Status.Leader", Status, "structs.DCSpecificRequest", "string").answered_by(Datacenter).rated(Exempt).row(),
     query("Status.Peers", Status, "structs.DCSpecificRequest", "[]string").answered_by(Datacenter).rated(Exempt).row(),
     plain("Status.Ping", Status, "consul.EmptyReadRequest", "struct {}").rated(Exempt).row(),
     plain("Status.RaftStats", Status, "consul.EmptyReadRequest", "structs.RaftStats").rated(Exempt).row(),
-    // Txn
+    // The `Txn` RPC service: atomic transactions on the KV store and the catalog.
     write("Txn.Apply", Txn, "structs.TxnRequest", "structs.TxnResponse")
         .acl(&["KeyReadAllowed", "KeyWriteAllowed", "KeyWritePrefixAllowed", "NodeWriteAllowed", "ServiceWriteAllowed"])
         .raft(&["TxnRequestType"])

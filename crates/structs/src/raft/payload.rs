@@ -152,7 +152,7 @@ pub const SNAPSHOT_RECORDS: &[(MessageType, Payload)] = &[
     (MessageType::ConnectCa, Payload::Msgpack("structs.CARoot")),
     (MessageType::ConnectCaProviderState, Payload::Msgpack("structs.CAConsulProviderState")),
     (MessageType::ConnectCaConfig, Payload::Msgpack("structs.CAConfiguration")),
-    // Each request holds only the config entry; its operation is empty.
+    // A snapshot stores each config entry in a `ConfigEntryRequest` in which only the entry is set, and `Op` is empty.
     (MessageType::ConfigEntry, Payload::Msgpack("structs.ConfigEntryRequest")),
     (MessageType::FederationState, Payload::Msgpack("structs.FederationStateRequest")),
     (MessageType::SystemMetadata, Payload::Msgpack("structs.SystemMetadataEntry")),

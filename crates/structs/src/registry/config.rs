@@ -8,7 +8,7 @@ use crate::{
     discovery_chain, exported, gateway, service_config, topology,
 };
 
-/// This module's part of the type registry, sorted by Consul's Go type name.
+/// Maps Consul's Go type names to Rust types, for config entries and related messages. It is sorted by the Go name.
 pub(super) const TYPES: &[TypeRow] = &[
     row::<config_entry::ApiGateway>("structs.APIGatewayConfigEntry"),
     row::<config_entry::BoundApiGateway>("structs.BoundAPIGatewayConfigEntry"),

@@ -37,8 +37,10 @@ impl NodeService {
         kept.and_then(|ports| from_slice(ports.as_bytes()).ok()).unwrap_or_default()
     }
 
-    /// Sets the named ports. Unknown fields such as this are stored inside the [`socket_path`](Self::socket_path) value, so assign the
-    /// socket path first.
+    /// Sets the service's named ports.
+    ///
+    /// The struct has no member for them, so they are attached to the value of [`socket_path`](Self::socket_path) as an unknown field.
+    /// Assigning a new socket path discards them, so assign it first.
     ///
     /// # Errors
     /// A name or the list is longer than MessagePack can express.

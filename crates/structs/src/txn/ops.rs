@@ -52,7 +52,8 @@ impl<'de> Visitor<'de> for Steps {
                 None => return Ok(Some(ops)),
             }
         }
-        // The one operation beyond the limit lets the caller detect that there are too many. Skip the rest without storing them.
+        // `ops` has `OPS_MAX + 1` operations, which is enough for the caller to reject the transaction as too large. Skip the rest without
+        // storing them.
         while steps.next_element::<IgnoredAny>()?.is_some() {}
         Ok(Some(ops))
     }

@@ -88,7 +88,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Returns its name in certificates and file names.
+    /// Returns the role as it is written in certificate names and file names: `server`, `client` or `cli`.
     pub const fn as_str(&self) -> &'static str {
         match self {
             Self::Server { .. } => "server",
@@ -101,7 +101,7 @@ impl Kind {
 /// Request for a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertRequest {
-    /// Kind of the holder.
+    /// Whether the certificate is for a server, a client agent or the command line.
     pub kind: Kind,
     /// The datacenter in the certificate's name (flag `-dc`).
     pub dc: String,

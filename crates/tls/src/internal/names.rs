@@ -2,7 +2,7 @@
 //!
 //! Source: `Configurator.ServerSNI` of Consul 1.21.
 
-/// Default domain.
+/// The default DNS domain of the names in servers' certificates, as in `server.dc1.consul`.
 pub const DOMAIN: &str = "consul";
 
 /// Returns `server.<dc>.<domain>`: the name that every server's certificate carries. A trailing dot of `domain` is left out.

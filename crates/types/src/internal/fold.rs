@@ -36,8 +36,8 @@ pub fn same(left: &[u8], right: &[u8]) -> bool {
     left == right || (may_have_equal_letters(left, right) && fold(left) == fold(right))
 }
 
-/// Returns false if the byte lengths alone show that two names differ. Folding preserves the number of letters, and a
-/// letter has one to four bytes.
+/// Returns false if the byte lengths alone show that `left` and `right` differ even when case is ignored. Case folding preserves the number
+/// of letters, and a letter has one to four bytes in UTF-8.
 fn may_have_equal_letters(left: &[u8], right: &[u8]) -> bool {
     left.len() / 4 <= right.len() && right.len() / 4 <= left.len()
 }

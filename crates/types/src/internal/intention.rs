@@ -27,7 +27,7 @@ impl Source<'_> {
 pub enum Effect {
     /// Everything is allowed. This is the only effect that admits a connection without inspecting its requests.
     Allow,
-    /// Everything is denied.
+    /// The intention denies all connections and requests from the callers that it matches.
     Deny,
     /// Every request without a valid JWT is denied.
     NeedsToken,
@@ -55,7 +55,7 @@ impl Effect {
 pub fn is_inbound_callout<'a>(extension: &[u8], proxy_type: &str, argument: impl Fn(&str) -> Option<&'a str>) -> bool {
     matches!(extension, b"builtin/ext-authz" | b"builtin/ext-proc")
         && argument("ProxyType").filter(|text| !text.is_empty()).unwrap_or("connect-proxy") == proxy_type
-        // `ListenerType` is ignored for a gateway, because all its listeners count as outbound although they receive
-        // its traffic.
+        // The Envoy extension's `ListenerType` argument is ignored for a gateway, because all of a gateway's listeners count as outbound
+        // although they receive its incoming traffic.
         && (proxy_type != "connect-proxy" || argument("ListenerType") != Some("outbound"))
 }

@@ -64,7 +64,8 @@ fn bare_key(text: &str) -> Option<Range<usize>> {
         let matches = |start: &str| start.bytes().zip(word).all(|(wanted, found)| [b'?', *found].contains(&wanted));
         BASE64_STARTS.into_iter().any(matches) && word_length(*at) >= LINE_LETTERS
     };
-    // A key begins a word, or follows a directory, `=` or an escaped line end. Inside other base64, a match is mere chance.
+    // A base64 private key must start a word, or follow a `/` (as in `/etc/MIIE…`), an `=` or an escaped line end. In the middle of other
+    // base64, a match is mere chance.
     let is_at_boundary = |at: &usize| {
         let before = &text[..*at];
         let word = before.rsplit(|letter: char| !is_base64(letter) || letter == '=').next().unwrap_or_default();

@@ -49,7 +49,7 @@ pub enum Unit {
 }
 
 impl Kind {
-    /// The word for it in docs and dumps.
+    /// Returns the name of the metric type, as it is shown in documentation and metric dumps.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Counter => "counter",
@@ -76,7 +76,7 @@ impl fmt::Display for Kind {
     }
 }
 
-/// The row of the metric called `name`.
+/// Looks up a metric's definition (type, unit, labels and help text) by its name.
 pub fn find(name: &str) -> Option<&'static Metric> {
     METRICS.iter().copied().find(|metric| metric.name == name)
 }

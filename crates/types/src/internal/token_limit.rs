@@ -4,14 +4,17 @@ use crate::{Rejected, WireText};
 /// Appended to Consul's rate limit error if the exceeded limit is the token's, and not the server's.
 pub const SUFFIX: &str = " (limits.token_limits)";
 
-/// Returns the text of `rejected` followed by [`SUFFIX`]. Go peers match on a substring, so they still recognize
-/// `rejected`.
+/// Builds the error for a call that exceeds its ACL token's rate limit: Consul's rate limit error `rejected`, followed by `
+/// (limits.token_limits)`.
+///
+/// Go peers match on a substring, so they still recognize Consul's error.
 pub fn error(rejected: Rejected) -> WireText {
     WireText::other(format!("{rejected}{SUFFIX}"))
 }
 
-/// Returns true for an [`error`], also after it was forwarded. The whole text must match, because other errors quote names that a user
-/// chose.
+/// Returns true if `text` is the error for an exceeded per-token rate limit, with or without the prefixes that forwarding servers add.
+///
+/// The whole text must match, because other errors quote names that a user chose.
 pub fn is_error(text: &[u8]) -> bool {
     let Some(mut text) = text.strip_suffix(SUFFIX.as_bytes()) else { return false };
     while let Some(original) = text.strip_prefix(b"rpc error making call: ") {

@@ -1,4 +1,4 @@
-//! Output that the driver has taken from the session, and has not yet written to the connection.
+//! Buffers the encoded yamux frames that the connection's task is writing to the socket, and tracks partial writes.
 
 use bytes::{Buf, Bytes};
 use std::collections::VecDeque;

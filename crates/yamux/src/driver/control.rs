@@ -115,17 +115,19 @@ pub trait ControlExt {
     /// Returns a stream that is opened only by its [first request](super::stream::ExchangeExt::begin), so that the peer
     /// sees nothing of a call that is dropped before then.
     ///
-    /// Set `is_unary` if each reply is read into memory whole. Such a stream is granted the window that earlier replies
-    /// on this connection have needed.
+    /// Set `is_unary` if each reply is read into memory whole. Such a stream starts with a receive window that has grown to suit earlier
+    /// replies on this connection, so that a large reply waits for fewer window updates.
     fn unopened_stream(&self, is_unary: bool) -> Stream;
 
-    /// See the session's [`offer_extension`](crate::session::additions::AdditionsExt::offer_extension).
+    /// Offers the peer this version of an extension to the application protocol, such as net/rpc's compact encoding, in the flags of the
+    /// following pings.
     fn offer_extension(&self, version: u8);
 
-    /// See the session's [`accepted_extension`](crate::session::additions::AdditionsExt::accepted_extension).
+    /// Returns the version of the offered application protocol extension that the peer has accepted, or 0 if it has accepted none.
     fn accepted_extension(&self) -> u8;
 
-    /// See the session's [`provoke_http_server`](crate::session::additions::AdditionsExt::provoke_http_server).
+    /// Sends a ping whose ID is the bytes of a blank line. If the peer is really an HTTP server, it then responds with an error instead of
+    /// waiting silently.
     fn provoke_http_server(&self);
 
     /// Returns true if the peer has responded to any ping.

@@ -1,11 +1,11 @@
 //! Gathers the requests of a burst, so that they leave in few writes.
 //!
-//! A request wakes the driver, and tokio's LIFO slot runs the most recently woken task first. So the driver would write
-//! each request alone, while the other callers' tasks still wait in the run queue. During a burst, the driver therefore
-//! yields once before each write, which puts it behind those tasks. grpc-go's writer yields for the same reason.
+//! A request wakes the connection's task, and tokio's LIFO slot runs the most recently woken task first. So that task would write each
+//! request alone, while the other callers' tasks still wait in the run queue. During a burst, the connection's task therefore yields once
+//! before each write, which puts it behind those tasks. grpc-go's writer yields for the same reason.
 
-/// The driver assumes a burst after this many writes of new requests without any input in between. A single call is
-/// therefore never delayed.
+/// After this many writes of new requests without any input in between, the connection's task yields before each write, to batch further
+/// requests. A caller that awaits each response never causes that.
 const BURST_WRITES: u8 = 2;
 
 #[derive(Debug, Default)]
@@ -15,7 +15,7 @@ pub(super) struct Gather {
 }
 
 impl Gather {
-    /// Returns true if the driver should yield before it writes new requests.
+    /// Returns true if the connection's task should yield before it writes new requests, so that other callers can add theirs to the write.
     #[inline]
     pub(super) fn yields(&mut self) -> bool {
         self.has_yielded = self.unanswered_writes >= BURST_WRITES && !self.has_yielded;

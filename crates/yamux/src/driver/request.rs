@@ -7,11 +7,12 @@ use std::collections::VecDeque;
 /// Size from which a piece of a request is written from its own buffer, instead of being copied into the output.
 const SHARED_BYTES_MIN: usize = 16 * 1024;
 
-/// A piece is copied anyway if its buffer is more than this many times larger. A shared piece keeps its whole buffer
-/// alive until the piece is written, even after its stream has been reset.
+/// A frame's payload is copied, instead of written from the request's buffer, if that buffer is more than this many times larger.
+///
+/// Without the copy, the payload keeps the whole buffer alive until it is written, even after its stream has been reset.
 const BUFFER_PER_PIECE_MAX: usize = 256;
 
-/// A whole request, which a stream [hands to the driver](super::stream::ExchangeExt::begin).
+/// The bytes of a whole RPC request, which a stream [queues](super::stream::ExchangeExt::begin) for the connection's task to send.
 #[derive(Debug, Default)]
 pub struct Request {
     head: Vec<u8>,

@@ -13,21 +13,23 @@ use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-/// Time without input after which the driver assumes that the runtime may have been suspended.
+/// Time without input after which the connection's task assumes that a current-thread runtime may have been suspended, and checks for a
+/// closed socket before it writes a request.
 const SILENCE_MIN: Duration = Duration::from_millis(1);
 
 #[derive(Debug)]
 pub(super) enum Rest {
-    /// The runtime is not a current-thread runtime, so it is never suspended between two calls of `block_on`.
+    /// The runtime is not a current-thread runtime, so it keeps polling sockets outside `block_on`. A closed connection is thus noticed
+    /// without an extra check.
     Never,
     Possible,
-    /// The driver has yielded with this waker. Once tokio has dropped the waker, it has polled the operating system for
-    /// I/O events.
+    /// The connection's task has called `yield_now` with this waker. Once tokio drops the waker, the runtime has fetched new I/O events,
+    /// which would show a closed socket.
     Yielded(Weak<ResumeDriver>),
 }
 
-/// The order of the driver's I/O in one poll: as usual, no I/O until the runtime has polled the operating system, or
-/// all reads before any write.
+/// How the connection's task does socket I/O in one poll: alternating reads and writes (`Usual`), none until tokio has fetched new I/O
+/// events (`Wait`), or all reads before any write (`ReadFirst`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Order {
     Usual,
@@ -62,8 +64,9 @@ impl Rest {
     }
 }
 
-/// A waker that wakes the driver when it is dropped. The driver thus also resumes if `block_on` returns and discards
-/// the waker without calling it.
+/// A waker that wakes the connection's task when it is dropped, rather than when it is called.
+///
+/// tokio may drop a yielded task's waker without calling it when `block_on` returns, and the task must still resume.
 #[derive(Debug)]
 pub(super) struct ResumeDriver(Shared);
 

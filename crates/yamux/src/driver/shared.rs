@@ -27,7 +27,8 @@ use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
-/// Size from which a write counts as large. When the output is nearly full, only large writers keep waiting.
+/// Size from which a write to a stream counts as large. Waiting writers of less are woken whenever the connection's output buffer has any
+/// room, even if other writers have claimed that room.
 const LARGE_WRITE_BYTES: usize = 16 * 1024;
 
 /// The index of a [`Cell`], which holds the state that a stream's handle uses. The session stores this index for each
@@ -76,7 +77,8 @@ impl Shared {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Running,
-    /// [`super::Control::close`] was called if `lingers` is true, and [`super::Control::abandon`] otherwise.
+    /// The application has asked to close the connection, and the connection's task has yet to end the session. `lingers` is true if the
+    /// task then waits for the peer to close too.
     Closing {
         lingers: bool,
     },
@@ -86,17 +88,17 @@ enum Phase {
     Ended,
 }
 
-/// The driver's snapshot of the shared state. A handle that changes any of this wakes the driver, so the driver can
-/// rely on the snapshot without taking the lock again.
+/// The connection task's snapshot of the state that it shares with the streams. Whoever changes any of this wakes that task, so the task
+/// can rely on the snapshot without taking the lock again.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Status {
     /// Bytes that wait to be written to the connection.
     pub(super) waiting: usize,
     /// True if tasks are waiting for room in the output, or if a task that waits to open a stream could proceed.
     pub(super) has_writers: bool,
-    /// True if the previous output is written, and queued [requests] have data that can be put into frames.
+    /// True if the previous write to the socket is complete, and queued RPC [requests] have data that can go into the next one.
     pub(super) can_frame: bool,
-    /// The number of bytes that queued requests contributed to the output that the driver took last.
+    /// The number of bytes of queued RPC requests in the latest batch of frames that was assembled for the socket.
     pub(super) request_bytes: usize,
     pub(super) next_read: Option<NextRead>,
     pub(super) is_closing: bool,
@@ -169,7 +171,7 @@ pub(super) struct Inner {
     accept_queue: VecDeque<CellId>,
     accepting: Accepting,
     driver: Option<Waker>,
-    /// The driver has been woken since its last poll began.
+    /// True if the connection's task has been woken since its last poll began, so that it need not be woken again.
     is_driver_woken: bool,
     /// Tasks that wait to open a stream.
     openers: wakers::WakerQueue,
@@ -184,18 +186,16 @@ pub(super) struct Inner {
     parts: Parts,
     /// The connection supports vectored writes.
     is_vectored: bool,
-    /// Length of the session's output when the driver last took it.
+    /// The length of the frame buffer in the latest batch that was assembled for the socket.
     last_output_bytes: usize,
-    /// Bytes that the driver took from the session's output and has not written yet.
+    /// The number of bytes that the connection's task has taken from the output buffer and not yet written to the socket.
     pub(super) writing: usize,
-    /// The output that the driver has taken for a write and that the connection has not accepted yet. It is kept here
-    /// between two attempts to write it.
+    /// The rest of a batch of frames that the socket has accepted only in part. It is kept here until the next attempt to write.
     pub(super) blocked_batch: Batch,
-    /// The number of bytes at the end of the output that the driver is writing that come from queued requests, as
-    /// opposed to plain stream writes.
+    /// The number of bytes at the end of the batch being written to the socket that come from queued RPC requests, as opposed to plain
+    /// stream writes.
     request_bytes: usize,
-    /// The sequence number of the next batch, which is the output that the driver takes for one write to the
-    /// connection.
+    /// The sequence number of the next batch, which is the frames that are assembled for one write to the socket.
     batch_number: u64,
     exchanges: exchanges::Exchanges,
     /// Dropped streams whose peers have exhausted their send windows, each with the time at which it will be reset.
@@ -217,7 +217,8 @@ fn was_reset() -> io::Error {
     io::Error::new(io::ErrorKind::ConnectionReset, "the yamux stream was reset")
 }
 
-/// Operations of [`super::Control`] and [`super::Incoming`].
+/// The operations on the whole connection: opening and accepting streams, pinging and closing. The public handles [`super::Control`] and
+/// [`super::Incoming`] call them.
 impl Inner {
     /// Opens a stream.
     ///

@@ -52,23 +52,26 @@ impl Stream {
 
 /// Extra methods of a [`Stream`] that carries RPCs one at a time: a request, then its reply, then the next request.
 pub trait ExchangeExt {
-    /// Hands a request to the driver, which sends it whether or not anybody polls the stream. The request must not be empty, and nothing
-    /// else may be written to the stream until the response begins. A request that has not begun when a go-away arrives is never sent.
+    /// Queues a request for the connection's task, which sends it whether or not anybody polls the stream.
+    ///
+    /// The request must not be empty, and nothing else may be written to the stream until the response begins. A request that has not begun
+    /// when a go-away arrives is never sent.
     ///
     /// Reads fail with [`io::ErrorKind::NotConnected`] and an [`OpenError`](crate::OpenError) if the peer has certainly not acted on the
     /// request: its first byte has not left, the peer has refused the stream, or a proconsul server has finished a graceful stop without
     /// a response.
     fn begin(&mut self, request: Request);
 
-    /// Returns a handle for the request of the next call of [`begin`](Self::begin).
+    /// Returns a handle for the stream's next request. Once [`begin`](Self::begin) has queued that request, the handle can withdraw it
+    /// while it is unsent.
     fn next_request(&self) -> RequestHandle;
 
     /// Appends all received bytes to `into`, and returns their number. An empty `into` is replaced by the stream's own buffer, which
     /// saves a copy. It reports the end of the stream and errors as `poll_read` does.
     ///
-    /// After a pending read, the driver receives up to `bytes_max` bytes without waiting for the reader. With a `reply_buffer`, the next
-    /// byte begins a reply. If that function finds the reply's length, the stream is ready only when all of the reply has arrived, or
-    /// the stream has ended.
+    /// After a pending read, the connection's task receives up to `bytes_max` bytes without waiting for the reader. Pass `reply_buffer`, a
+    /// callback that reads a reply's length, only if the next byte begins a reply. If the callback finds the length, the reader is woken
+    /// only when the whole reply has arrived, or the stream has ended.
     fn poll_read_reply(
         &mut self,
         cx: &mut Context<'_>,
@@ -137,13 +140,13 @@ pub struct RequestHandle {
 }
 
 impl RequestHandle {
-    /// Returns true if the request has been handed to the driver, and the connection has taken no byte of it so far.
+    /// Returns true if the request has been queued for sending, and no byte of it has been written to the socket so far.
     pub fn is_unsent(&self) -> bool {
         self.shared.lock().is_unsent(self.id)
     }
 
-    /// Withdraws the request and returns true, if no byte of it has been sent. Otherwise, or if the driver is writing
-    /// it at this moment, returns false and lets the exchange continue.
+    /// Withdraws the request and returns true, if no byte of it has been sent. Otherwise, or if it is being written to the socket at this
+    /// moment, returns false and lets the RPC continue.
     pub fn withdraw(&self) -> bool {
         self.shared.lock().withdraw(self.id)
     }

@@ -9,17 +9,17 @@ use super::Session;
 use crate::config::Code;
 use crate::frame::{Flags, HEADER_BYTES, Header, Kind};
 
-/// The negotiated version of an extension to the protocol that is spoken on the streams. Both sides must support the same
+/// The negotiated version of an extension to the application protocol, such as net/rpc's compact encoding. Both sides must support the same
 /// version, and 0 means no extension.
 ///
-/// The version and the state of the offer share one byte, to keep idle sessions small.
+/// A ping offers the version, and a pong accepts it. The version and that state share one byte, to keep idle sessions small.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Extension(u8);
 
 impl Extension {
-    /// This bit is set if this side's pings offer its version of the extension.
+    /// This bit is set while this side's pings offer the peer an application protocol extension, such as net/rpc's compact encoding.
     const OFFERED: u8 = 0x40;
-    /// This bit is set once the peer's pong has accepted that offer.
+    /// This bit is set once a pong from the peer has accepted the application protocol extension that this side's pings offered.
     const ACCEPTED: u8 = 0x80;
 
     /// Returns the version that this side supports.
@@ -35,7 +35,8 @@ impl Extension {
         if self.is(Self::OFFERED) { self.flags() } else { Flags::NONE }
     }
 
-    /// Returns the flags for the pong of a ping with these flags. An offer of only an earlier version is declined.
+    /// Returns the flags with which a pong accepts the protocol extension that a ping offers. It returns no flags, which declines, if the
+    /// ping offers only an older version than this side's.
     pub(super) fn of_pong(self, ping: Flags) -> Flags {
         if ping.contains(self.flags()) { self.flags() } else { Flags::NONE }
     }
@@ -46,7 +47,8 @@ impl Extension {
         }
     }
 
-    /// Returns the flags of this side's version and of all earlier ones. Peers of release 0.2.0 need the earlier flags too.
+    /// Returns the ping flags that stand for this side's version of the protocol extension: one flag for each version up to it. Peers of
+    /// release 0.2.0 need the flags of the older versions too.
     fn flags(self) -> Flags {
         Flags::EXTENSIONS.into_iter().take(self.version().into()).fold(Flags::NONE, |all, flag| all | flag)
     }
@@ -61,7 +63,8 @@ impl<T> Session<T> {
     }
 }
 
-/// Extra methods of a [`Session`] for the signals that proconsul adds to standard yamux.
+/// Extra methods of a [`Session`] for proconsul's additions to standard yamux, such as negotiating a protocol extension in pings and
+/// announcing the end of a graceful shutdown.
 pub trait AdditionsExt {
     /// Sends a ping whose ID is the bytes of a blank line, to detect a peer that is an HTTP server.
     ///
@@ -72,11 +75,12 @@ pub trait AdditionsExt {
     /// Returns true if the peer has responded to any ping.
     fn has_pong(&self) -> bool;
 
-    /// Declares that this side supports this version of an extension to the protocol on the streams. Its pongs then
-    /// accept that version when the peer's pings offer it.
+    /// Declares which version of an application protocol extension, such as net/rpc's compact encoding, this side supports. If a ping from
+    /// the peer offers that version, the pong's flags accept it.
     fn support_extension(&mut self, version: u8);
 
-    /// Makes this side's following pings offer this version of an extension to the protocol on the streams.
+    /// Offers the peer this version of an application protocol extension, such as net/rpc's compact encoding, in the flags of the following
+    /// pings. It does nothing once an offer has been accepted.
     fn offer_extension(&mut self, version: u8);
 
     /// Returns the version of the [offered](Self::offer_extension) protocol extension that the peer has accepted, or 0
@@ -120,8 +124,8 @@ impl<T> AdditionsExt for Session<T> {
 
     fn has_reset(&self, input: &[u8]) -> bool {
         if self.partial_len > 0 {
-            // The input starts within a header, which is rare. Report a reset without parsing: a false positive only
-            // makes the caller more cautious.
+            // The input starts in the middle of a frame header, which is rare. Assume that it contains a reset instead of parsing it: the
+            // caller only uses the result to look out for cancelled requests, so a false positive is harmless.
             return true;
         }
         let mut rest = input.get(self.body.remaining()..).unwrap_or_default();

@@ -27,11 +27,11 @@ impl<T> Session<T> {
         }
     }
 
-    /// Records that `missing` bytes of the current reply have not arrived yet.
+    /// Records that `missing` bytes of the current RPC reply have not arrived yet, and grants flow-control credit for them if it can.
     ///
-    /// Each window update wakes the peer. So once the missing bytes fit into the window's size, at most one more update
-    /// is sent. It grants the rest of this reply plus an initial window for the next reply. A larger grant would keep
-    /// the stream from being reused.
+    /// Each window update wakes the peer. So once the missing bytes fit into the window's size, at most one more update is sent. It grants
+    /// the rest of this reply plus an initial window for the next reply. It grants no more, because credit cannot be taken back, and a
+    /// stream with excess credit is not reused for another call.
     #[cfg(feature = "tokio")]
     pub(crate) fn expect_rest(&mut self, key: StreamKey, missing: usize) {
         let Some(stream) = self.stream(key).filter(|stream| stream.reading == Reading::Replies) else { return };
@@ -50,7 +50,8 @@ impl<T> Session<T> {
         }
     }
 
-    /// Notes that a reply for which [`expect_rest`](Self::expect_rest) was called has been read.
+    /// Records that an RPC reply has been read, and resumes the stream's window updates. [`expect_rest`](Self::expect_rest) suspends them
+    /// once the peer has credit for the whole reply.
     #[cfg(feature = "tokio")]
     pub(crate) fn end_reply(&mut self, key: StreamKey) {
         if let Some(stream) = self.stream_mut(key).filter(|stream| stream.reading == Reading::ReplyWithinWindow) {
@@ -64,7 +65,8 @@ impl<T> Session<T> {
         self.stream(key).map_or(0, |stream| stream.recv.outstanding() as usize)
     }
 
-    /// Returns true if the stream's receive window is larger than the window with which a new reply should start.
+    /// Returns true if the peer has more flow-control credit on this stream than a new RPC reply should start with. Credit cannot be taken
+    /// back, so such a stream is not reused.
     #[cfg(feature = "tokio")]
     #[inline]
     pub(crate) fn has_excess_window(&self, key: StreamKey) -> bool {
@@ -92,15 +94,17 @@ impl<T> Session<T> {
 
 /// Extra methods of a [`Session`] with which the code that drives it lets the streams' receive windows grow.
 pub trait GrowthExt {
-    /// Grants the peer `bytes` beyond the window, once. The same window update also restores the configured window, so
-    /// that no further update has to wake the sender before `bytes` have arrived.
+    /// Sends one window update that refills the stream's receive window to its configured size, and grants `bytes` of one-time credit on
+    /// top. The sender can then send `bytes` without a further update.
     fn reopen_and_grant_ahead(&mut self, stream: StreamKey, bytes: u32);
 
-    /// As [`consumed`](Session::consumed), and also resizes the stream's window to suit its reader's rate. `least` is a
-    /// minimum window size, which applies under the conditions in [`Progress::least`].
+    /// Reports that the application has read `bytes` of a stream, like [`consumed`](Session::consumed), and also resizes the stream's
+    /// receive window to suit the rate of reading.
     ///
-    /// `circumstances` returns the current time and the limit on [`promised_bytes`](Self::promised_bytes). It is called
-    /// about once for every 16 KiB, so most small reads need no clock.
+    /// `least` is a suggested minimum window size; [`Progress::least`] says when it applies.
+    ///
+    /// `circumstances` returns the current time, and the most credit that all streams together may grant beyond their initial windows. It
+    /// is called about once for every 16 KiB, so most small reads need no clock.
     fn consumed_adaptively(
         &mut self,
         key: StreamKey,

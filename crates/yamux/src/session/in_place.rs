@@ -1,9 +1,8 @@
-//! Lets the connection's owner read the payload of a large frame into its message's own buffer, instead of copying it
-//! there from a read buffer.
+//! Lets the payload of a large yamux frame be read from the socket directly into the buffer that collects the RPC message, which saves a
+//! copy.
 //!
-//! Such a read also takes the header of the next frame, so a series of large frames needs only one read for each. That
-//! header and the payload's last byte go through [`Session::receive`] as usual. The end of a frame and its events are
-//! therefore always handled in that one place.
+//! Such a read also takes the header of the next frame, so a series of large frames needs only one read for each. That header and the
+//! payload's last byte go through [`Session::receive`] as usual, so only that method handles the end of a frame and its events.
 use std::time::Instant;
 
 use super::{Session, StreamKey};
@@ -13,7 +12,7 @@ use crate::frame::HEADER_BYTES;
 /// own.
 pub(super) const LARGE_FRAME_BYTES: u32 = 128 * 1024;
 
-/// What the next read should take, within or after a large frame.
+/// Which bytes to read from the socket next, so that the payloads of large frames can go directly into their destination buffers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NextRead {
     /// Read only the next frame's header, because the previous frame was large and the next one probably is too.
@@ -25,14 +24,15 @@ pub enum NextRead {
 /// Extra methods of a [`Session`] for reading the payload of a large frame directly into its message's buffer, without
 /// a copy.
 pub trait InPlaceExt {
-    /// Returns what to read next, or `None` if the next read should take whatever is available.
+    /// During or after a large frame, returns which bytes to read from the socket next: the rest of the payload, or only a header. `None`
+    /// means an ordinary read of whatever is available.
     fn next_read(&self) -> Option<NextRead>;
 
-    /// Records that `read` bytes were read for a [`NextRead::Payload`], and returns how many of them stay in the
-    /// message's buffer.
+    /// Records that `read` bytes of a large frame were read from the socket directly into a message's buffer. Returns how many of them stay
+    /// there as payload.
     ///
-    /// Treat those like an [`Event::Data`](super::Event::Data) with `more` set. Pass the remaining bytes to
-    /// [`receive`](Session::receive).
+    /// Treat those as stream data whose frame is not complete yet: no [`Event::Data`](super::Event::Data) reports them. Pass the remaining
+    /// bytes to [`receive`](Session::receive).
     fn receive_in_place(&mut self, read: usize, now: Instant) -> usize;
 }
 

@@ -18,7 +18,8 @@ impl<T> Session<T> {
         self.open_as(now, data, false)
     }
 
-    /// As [`open`](Self::open). If `is_unary`, the SYN grants the window that earlier replies have needed.
+    /// Opens a stream and queues its SYN. If `is_unary`, the stream starts with a receive window that has grown to suit earlier RPC replies
+    /// on this connection, instead of the configured window.
     pub(crate) fn open_as(&mut self, now: Instant, data: T, is_unary: bool) -> Result<StreamKey, OpenError> {
         self.clock = now;
         let id = self.next_stream_id()?;

@@ -18,7 +18,7 @@ pub enum Event<'i> {
     /// Bytes of a stream: a data frame, or the part of one that has arrived. Report them with [`Session::consumed`] when they are
     /// used up; otherwise the peer's window stays closed.
     Data {
-        /// The stream they belong to.
+        /// The stream on which the data has arrived.
         stream: StreamKey,
         /// The bytes, never empty.
         bytes: &'i [u8],
@@ -195,8 +195,7 @@ impl<T> Session<T> {
             | Event::Writable(key)
             | Event::Finished(key)
             | Event::Reset(key) => {
-                // The session's owner has released the stream since the frame began, so the stream's events are
-                // dropped.
+                // If the application has removed the stream since this frame began, drop the stream's remaining events.
                 let Some(stream) = live(&self.streams, key) else {
                     self.pending = Pending::default();
                     return None;
@@ -423,8 +422,8 @@ impl<T> Session<T> {
         let had_window = stream.send.available() > 0;
         stream.send.grant(delta);
         if defers && stream.backlog.is_some() {
-            // A stream whose backlog already had send window is queued for its round-robin turn, and must not be queued
-            // twice.
+            // Queue the stream for round-robin sending only if this update reopens its window. A stream with unsent data and an open window
+            // is in that queue already.
             if !had_window && delta > 0 {
                 self.defer(key);
             }

@@ -14,7 +14,7 @@ const FORGET_FROM: usize = 64;
 /// Outcome of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Written {
-    /// All bytes are in the output.
+    /// All bytes of the write were put into data frames in the session's output buffer, ready for the socket.
     Framed,
     /// Some bytes wait for window in the stream's backlog.
     Backlogged,
@@ -46,8 +46,8 @@ impl<T> Session<T> {
     /// As [`write`](Self::write), but the backlog shares the bytes instead of copying them.
     pub fn write_shared(&mut self, stream: StreamKey, mut bytes: Bytes) -> Written {
         if bytes.len() > self.frame_length(bytes.len()) && self.is_open_for_write(stream) {
-            // The bytes need a backlog anyway. Put all of them there, so that the first frame is sent without a copy
-            // too.
+            // The bytes exceed one frame, so some must wait in the stream's queue of unsent data anyway. Queue all of them, because frames
+            // can be sent from that queue without a copy.
             return self.keep(stream, bytes.len(), |backlog| backlog.push_shared(bytes));
         }
         match self.frame_prefix(stream, &bytes) {
@@ -88,7 +88,8 @@ impl<T> Session<T> {
             let mut output = std::mem::take(&mut self.output);
             let written =
                 self.keep(stream, length - allowed, |backlog| backlog.push_copy(&output[payload + allowed..]));
-            // If the backlog overflowed, `keep` has written a RST into the temporary output. It must follow this frame.
+            // If too much unsent data was buffered, `keep` has reset the stream, and written RST to the empty buffer that stands in for
+            // `self.output`. Move that RST behind the data frame.
             let after = std::mem::take(&mut self.output);
             output.truncate(payload + allowed);
             if allowed == 0 {
@@ -128,13 +129,14 @@ impl<T> Session<T> {
         if !self.defers_large_writes {
             return length;
         }
-        // Deferring the rest of a write needs backlog space. If the backlog is full, that would reset a stream whose
-        // own window has room, so frame up to an initial window at once instead.
+        // The part of a write beyond one frame is normally buffered for later. If that buffer is at its limit, buffering would reset the
+        // stream although its send window has room. So send up to 256 KiB at once instead.
         let is_full = self.backlog_bytes >= self.config.backlog_bytes_max;
         length.min(if is_full { INITIAL_WINDOW_BYTES as usize } else { self.frame_bytes_max() })
     }
 
-    /// Frames the bytes that fit into the window, unless there is a backlog. Returns their number.
+    /// Puts as many of `bytes` into a data frame as the send window and the frame size allow, and returns their number. It returns 0 if
+    /// earlier bytes of the stream still wait to be sent.
     fn frame_prefix(&mut self, stream: StreamKey, bytes: &[u8]) -> Result<usize, Written> {
         let wanted = self.frame_length(bytes.len());
         let entry = self.stream_mut(stream).filter(|entry| entry.is_writable()).ok_or(Written::Closed)?;
@@ -170,8 +172,8 @@ impl<T> Session<T> {
         Written::Backlogged
     }
 
-    /// Resets a stream when the session's backlog is full. As after a reset by the peer, the stream keeps its place until it is
-    /// released, because the embedder is using it.
+    /// Resets a stream because the session has buffered too much unsent data. As after a reset by the peer, the stream's key and attached
+    /// value stay valid until the application releases it.
     fn overflow(&mut self, stream: StreamKey) {
         let Some(entry) = self.stream_mut(stream) else { return };
         entry.state = StreamState::Reset;
@@ -187,8 +189,8 @@ impl<T> Session<T> {
         let Some(entry) = self.stream_mut(stream) else { return false };
         let Some(mut backlog) = entry.backlog.take() else { return false };
         let (id, count) = (entry.id, entry.send.take(backlog.len().min(frame_bytes_max)));
-        // If FIN is to follow, the payload must be copied into the output. The caller sends a separate payload after
-        // the output, which would put FIN between the header and its payload.
+        // If FIN may follow, copy the data into the output instead of returning it in `payload`. The caller writes `payload` after the
+        // whole output, so FIN would end up between the data frame's header and its data.
         let payload = payload.filter(|_| !entry.finishing);
         if count > 0 {
             self.output.extend_from_slice(&data_header(id, count).encode());

@@ -28,8 +28,8 @@ enum Phase {
     Pinged {
         sent: Instant,
         id: PingId,
-        /// Number of unwritten bytes up to the end of the ping. It is `u32::MAX` until the first write after the ping
-        /// reports the real number.
+        /// The number of output bytes that must still be written to the socket until the keepalive ping is out. It is `u32::MAX` until the
+        /// first write after the ping reports the real number.
         ahead: u32,
     },
 }
@@ -136,7 +136,7 @@ impl<T> Session<T> {
         if self.last_input >= sent {
             return;
         }
-        // The result is at most the previous `ahead`, so the cast cannot truncate.
+        // Update the number of unwritten bytes up to the end of the ping. It can only shrink, so the cast back to `u32` cannot truncate.
         let ahead = (ahead as usize).saturating_sub(written).min(unwritten) as u32;
         let at = if ahead > 0 {
             at.max(self.last_sign_of_life() + self.keepalive_time().unwrap_or_default())
@@ -154,7 +154,8 @@ impl<T> Session<T> {
     /// window update may be due for minutes. The sender would time out. The sign of life is a window update of zero
     /// bytes. A ping would not do, because a peer that receives nothing sends pings too.
     pub(super) fn confirm_reading(&mut self, stream: StreamKey) {
-        // Use half of the peer's timeout, because the peer may have sent its ping just after this frame began.
+        // Respond within half of the time that the peer waits for a pong, because the peer may have queued its ping just after it began the
+        // data frame that is still arriving.
         let (now, silence_max) = (self.clock, self.config.peer_timeout() / 2);
         if now.saturating_duration_since(self.transfers().last_output) >= silence_max
             && let Some(id) = self.stream_id(stream)
@@ -206,7 +207,7 @@ impl<T> Session<T> {
             }
             _ if now < next_ping => Keepalive::idle_until(next_ping),
             phase => {
-                // If this ping was postponed to wait for the peer's ping, that delay is taken off the wait for the
+                // This side's keepalive ping may have been delayed to let the peer ping first. Subtract that delay from the wait for the
                 // pong, so that a dead peer is detected no later.
                 let used = match phase {
                     Phase::Idle { has_grace: true } => self.ping_grace().min(now - next_ping),

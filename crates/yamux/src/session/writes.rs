@@ -8,21 +8,24 @@ use proconsul_flow::BatchSize;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-/// State of a session that has carried a large transfer, or has found its connection full. Most sessions never do.
+/// State that is allocated only once a session carries a large transfer, or its socket does not accept a whole write. Most sessions never
+/// need it.
 pub(super) struct Transfers {
     pub(super) batch: BatchSize,
-    /// Streams that have output and window, in the order of their turns in [`send_deferred`](super::send::BatchingExt::send_deferred).
+    /// The round-robin queue of streams that have unsent data and flow-control credit.
+    /// [`send_deferred`](super::send::BatchingExt::send_deferred) sends one frame for each.
     pub(super) deferred: VecDeque<StreamKey>,
     /// The last write was incomplete.
     is_blocked: bool,
-    /// Latest time at which a full connection took more bytes.
+    /// The latest time at which the socket accepted more bytes after an incomplete write, which shows that the peer is reading.
     last_progress: Option<Instant>,
     /// The session's clock at the last write.
     pub(super) last_output: Instant,
 }
 
 impl<T> Session<T> {
-    /// Returns the latest time at which the peer sent bytes, or a full connection accepted more bytes.
+    /// Returns the latest time at which the peer showed that it is alive: it sent bytes, or the socket accepted more bytes after its send
+    /// buffer had been full.
     pub(super) fn last_sign_of_life(&self) -> Instant {
         let last_progress = self.transfers.as_ref().and_then(|transfers| transfers.last_progress);
         last_progress.map_or(self.last_input, |progress| progress.max(self.last_input))
@@ -56,7 +59,8 @@ impl<T> Session<T> {
     }
 }
 
-/// The methods of a [`Session`] that follow the progress of its connection's writes.
+/// Extra methods of a [`Session`] with which its owner reports how many bytes each socket write accepted, and learns how long a write may
+/// stall.
 pub trait WritesExt {
     /// Records an attempt to write: the connection has taken `written` bytes, and has left `unwritten` bytes. Call it
     /// after each write, and write after each [`handle_timeout`](Session::handle_timeout). `now` is called only if bytes

@@ -47,7 +47,8 @@ struct RequestFields<E> {
     write_request: WriteRequest,
 }
 
-/// The fields of [`IndexedConfigEntries`] as they are encoded after the count and the kind. `E` is the type of the config entries.
+/// The last of the three msgpack values that encode an [`IndexedConfigEntries`], after the number of entries and the name of their kind.
+/// `E` is the type of the config entries.
 #[derive(Wire, Default)]
 struct IndexedFields<E> {
     kind: GoStr,

@@ -1,7 +1,7 @@
 //! Declares every metric that proconsul emits, with its type, unit, labels and help text, sorted by name.
 use super::{Kind, Metric, Unit};
 
-/// Declares the rows and their list, so that the list omits no row.
+/// Declares a `Metric` constant for each metric, and the list `METRICS` of all of them, so that the list cannot miss one.
 macro_rules! metrics {
     ($($row:ident = $name:literal, $kind:ident, $unit:ident, [$($label:literal),*], $help:literal;)*) => {
         $(

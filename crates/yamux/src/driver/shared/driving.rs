@@ -42,7 +42,7 @@ impl Inner {
         self.writing + self.output_len()
     }
 
-    /// Returns the number of bytes of output that the driver has not yet taken for writing.
+    /// Returns the number of buffered output bytes that are not yet part of a write to the socket.
     pub(super) fn output_len(&self) -> usize {
         self.parts.len() + self.session.output_len()
     }
@@ -79,8 +79,8 @@ impl Inner {
         now: Instant,
         readers: &mut Vec<Waker>,
     ) -> Result<(), SessionError> {
-        // Check for a pause before the input updates the session's clock. Input that sat in the socket during the pause
-        // does not prove that the peer still has the session.
+        // Check whether this process was suspended past the keepalive, before the input updates the session's clock. Input that sat in the
+        // socket meanwhile does not prove that the peer still has the session.
         self.check_pause(now);
         while let Some(event) = self.session.receive(&mut input, now)? {
             self.on_event(event, now, readers);
@@ -192,21 +192,23 @@ impl Inner {
     /// Wakes as many of the tasks that wait to open a stream as can proceed.
     pub(in crate::driver) fn wake_openers(&mut self) {
         if let count @ 1.. = self.openers_to_wake() {
-            // Wake them only once in each poll. The woken tasks run after this poll, so their slots in the accept
+            // Wake the tasks that wait to open a stream only once in each poll. They run after this poll, so their slots in the accept
             // backlog still look free until then.
             if !std::mem::replace(&mut self.has_woken_openers, true) {
                 self.openers.wake_first(count);
             }
             if !self.openers.is_empty() {
-                // A woken task may have been cancelled, and never open its stream. Poll again, so that unused slots go
-                // to the other tasks.
+                // A woken task may have been cancelled, and never open its stream. Schedule another poll of the connection, which then
+                // wakes another waiting task in its place.
                 self.wake_driver();
             }
         }
     }
 
-    /// Wakes all writers of small amounts, and as many large writers as the output has room for. A stream that has used
-    /// its share of this batch waits for the next batch.
+    /// Wakes the stream writers that wait for room in the output buffer, unless that buffer is still full.
+    ///
+    /// Small writes are all woken, and large ones as far as the room lasts. A stream that has already added a maximum-size frame to the
+    /// next socket write waits for the write after it.
     pub(in crate::driver) fn wake_writers(&mut self) {
         let mut room = self.room();
         if room == 0 {
@@ -224,7 +226,8 @@ impl Inner {
             false
         });
         if (1..waiters).contains(&self.output_waiters.len()) {
-            // A woken writer may never write. The driver's next poll gives the unused room to the others.
+            // A woken writer may never write. Schedule another poll of the connection, which offers the unused buffer space to the writers
+            // that still wait.
             self.wake_driver();
         }
     }

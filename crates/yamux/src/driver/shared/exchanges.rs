@@ -2,9 +2,9 @@
 //! have read its request, because an unread request is safe to retry.
 //!
 //! ```text
-//!  queued ──▶ in the driver's batch ──▶ taken by the connection ──▶ accepted by the peer ──▶ response
+//!  queued ──▶ in the write buffer ────▶ taken by the connection ──▶ accepted by the peer ──▶ response
 //!  │ cancel: withdrawn               │ cancel: CANCEL now,        │ cancel: RST
-//!  │ end: unread                     │   and RST later            │ the peer is drained: unread
+//!  │ end: unread                     │   and RST later            │ graceful stop of the peer: unread
 //!                                    │ RST of the peer: unread
 //! ```
 //!
@@ -25,10 +25,12 @@ const FIRST_READ_MAX: Duration = Duration::from_secs(1);
 /// The connection-wide state for its exchanges, each of which is one request and its response on a stream.
 #[derive(Debug, Default)]
 pub(super) struct Exchanges {
-    /// The stream that the peer has accepted last, and the time from which it may be reset.
+    /// The stream that the peer has acknowledged last, and the time from which RST is safe on it. A Consul server closes the whole
+    /// connection if RST arrives before it has read a new stream's first byte.
     accepted_last: Option<(StreamKey, Instant)>,
-    /// Cancelled streams whose RST is delayed. All but one of them are unacknowledged, so the accept backlog limits
-    /// their number.
+    /// Cancelled streams whose RST is delayed, because an early RST would make a Consul server close the connection.
+    ///
+    /// The list is bounded: at most one of them is acknowledged, and the accept backlog limits the number of unacknowledged streams.
     cancelled: Vec<StreamKey>,
     /// The time of the ping that checks, after a pause of this process, whether the peer still has the session. No new
     /// request is sent until the pong arrives.
@@ -45,7 +47,7 @@ pub(super) struct Exchange {
     pub(super) request: Request,
     /// True while the request is in the round-robin queue of requests that wait to send their next frame.
     pub(super) awaits_turn: bool,
-    /// See [`ControlExt::unopened_stream`](crate::internal::ControlExt::unopened_stream).
+    /// True if each reply on this stream is read into memory whole, so that the stream may start with a larger receive window.
     pub(super) is_unary: bool,
 }
 
@@ -76,7 +78,7 @@ impl Exchanges {
     }
 }
 
-/// The operations on requests that stream handles call, such as cancellation.
+/// The methods that a `Stream` calls for its current RPC request, for example to cancel it.
 impl Inner {
     pub(in crate::driver) fn is_reusable(&self, id: CellId) -> bool {
         self.cells.get(id).is_some_and(|cell| {
@@ -120,7 +122,8 @@ impl Inner {
         self.abort(id, crate::driver::now());
     }
 
-    /// Fails a stream locally at once, and sends RST as soon as that cannot close a Consul server's session.
+    /// Fails a stream locally at once, and sends RST. For a new stream the RST is delayed, because a Consul server closes the whole
+    /// connection if RST arrives before it has read the stream's first byte.
     fn abort(&mut self, id: CellId, now: Instant) {
         let cell = &mut self.cells[id];
         let key = cell.key;
@@ -158,7 +161,8 @@ impl Inner {
         self.exchanges.doubted_at.take_if(|at| *at + round_trip <= now);
     }
 
-    /// Records that the peer has sent data or FIN on a stream. It has thus read the first byte, and RST is safe.
+    /// Records that the peer has sent data or FIN on a stream. The peer has thus begun to read the request, so a RST on that stream can no
+    /// longer make a Consul server close the connection.
     #[inline]
     pub(super) fn on_response(&mut self, key: StreamKey) {
         self.exchanges.accepted_last.take_if(|(last, _)| *last == key);
@@ -175,7 +179,8 @@ impl Inner {
         }
     }
 
-    /// Sends the delayed RSTs of cancelled streams, if they cannot make a Consul server close the session any more.
+    /// Sends RST for the cancelled streams that the peer has begun to read by now. Their RST was delayed, because a Consul server closes
+    /// the connection if a stream is reset before its first read.
     #[inline]
     pub(super) fn reset_cancelled(&mut self, now: Instant) {
         if self.exchanges.cancelled.is_empty() {
@@ -215,7 +220,7 @@ impl Exchange {
         }
     }
 
-    /// Notes that the peer has sent data. From now on, nothing makes the request count as unread.
+    /// Records that response data has arrived. The peer has thus read the request, so a later failure is never reported as safe to retry.
     #[inline]
     pub(super) fn on_data(&mut self) {
         if matches!(self.progress, Progress::Unaccepted | Progress::Accepted) {

@@ -1,12 +1,12 @@
-//! Receives replies whether or not their readers are polled.
+//! Receives RPC replies even while the tasks that wait for them are not polled.
 //!
-//! If a reply's window opened only as the reply is read, a future that is not polled for a while would force the peer
-//! to buffer the reply or to drop it. The reader will load the whole reply into memory anyway, so the driver sends
-//! window updates as the bytes arrive.
+//! If a reply's flow-control window opened only as the reply is read, a future that is not polled for a while would force the peer to
+//! buffer the reply or to drop it. The caller will load the whole reply into memory anyway, so the connection's task sends window updates
+//! as the bytes arrive.
 //!
-//! A reader that took each piece as it arrived would also be woken for every read of the connection, and would copy
-//! every byte once more. So a reader may register a [`ReplyBuffer`], which finds the reply's length and reserves space
-//! for it. The reader is then woken only when the reply is complete.
+//! A caller that took the bytes as they arrived would also be woken for every socket read, and would copy every byte once more. So a caller
+//! may register a [`ReplyBuffer`] callback, which finds the reply's length and reserves space for it. The caller is then woken only when
+//! the reply is complete.
 
 use super::{Cell, CellId, Inner};
 use crate::frame::HEADER_BYTES;
@@ -25,17 +25,19 @@ use std::task::Waker;
 /// again when that space is full. If it returns `None`, it is called again when more bytes have arrived.
 pub type ReplyBuffer = fn(&mut BytesMut, usize) -> Option<u32>;
 
-/// Length from which a complete frame may be the start of a large reply. Shorter ones skip the [`ReplyBuffer`].
+/// Length from which a complete frame may be the start of a large RPC reply. A shorter frame is simply buffered, without asking the
+/// [`ReplyBuffer`] callback to reserve space for the whole reply.
 const FIRST_FRAME_BYTES_MIN: usize = 16 * 1024;
 
-/// The maximum number of bytes of a new frame that are appended to a reply before the [`ReplyBuffer`] callback is asked
-/// for the reply's length.
+/// The number of bytes from the start of an RPC reply's frame that are buffered first, so that the [`ReplyBuffer`] callback can read the
+/// reply's length and reserve space before the rest is copied.
 const SHOWN_BYTES: usize = 512;
 
 /// The reply that a stream's reader waits for. The stream's input starts with the unread part of that reply.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Reply {
-    /// Maximum number of bytes that the driver receives without waiting for the reader. 0 if no reply is awaited.
+    /// The maximum number of bytes of a reply of unknown length for which window updates are sent before the caller reads them. It is 0 if
+    /// no reply is awaited.
     bytes_max: u32,
     buffer: Option<ReplyBuffer>,
     /// The reply's length in bytes, as the `buffer` callback has reported it, or 0 while it is unknown.
@@ -46,7 +48,8 @@ pub(super) struct Reply {
 }
 
 impl Reply {
-    /// Notes that the reader has taken `count` bytes, and returns how many of them have been credited already.
+    /// Records that the application has read `count` bytes. Returns how many of them were already returned to the flow-control window when
+    /// they arrived.
     #[inline]
     pub(super) fn on_read(&mut self, count: usize) -> usize {
         let count = u32::try_from(count).unwrap_or(u32::MAX);
@@ -58,7 +61,7 @@ impl Reply {
 }
 
 impl Cell {
-    /// Returns true while the driver receives a reply of a known length into its buffer.
+    /// Returns true if the stream is open and is receiving an RPC reply whose length is known, and part of that reply is still missing.
     #[inline]
     pub(super) fn is_within_reply(&self) -> bool {
         self.input.len() < self.reply.length as usize && !self.is_finished && !self.is_reset
@@ -69,7 +72,8 @@ impl Cell {
     fn receive(&mut self, mut bytes: &[u8], more: bool, window: impl FnOnce() -> usize) {
         match self.reply.buffer {
             Some(make_room) if self.reply.length == 0 && (more || bytes.len() >= FIRST_FRAME_BYTES_MIN) => {
-                // Append only the start before the buffer is sized, so that the bulk of the data is copied once.
+                // Append only the first bytes, from which `make_room` learns the reply's length and reserves space. The rest is then copied
+                // only once, as the buffer need not grow again.
                 let shown;
                 (shown, bytes) = bytes.split_at(bytes.len().min(SHOWN_BYTES));
                 self.input.extend_from_slice(shown);
@@ -111,15 +115,16 @@ impl Cell {
 }
 
 impl Inner {
-    /// Records that a stream's reader waits for a reply. If `buffer` is given, the reply starts at the stream's next
-    /// byte.
+    /// Records that a task waits for an RPC reply on a stream. Pass `buffer`, the callback that reads the reply's length, only if the
+    /// stream's next byte is the start of a reply.
     pub(in crate::driver) fn await_reply(&mut self, id: CellId, bytes_max: u32, buffer: Option<ReplyBuffer>) {
         if let Some(cell) = self.cells.get_mut(id).filter(|cell| cell.reply.length == 0) {
             (cell.reply.bytes_max, cell.reply.buffer) = (bytes_max, buffer);
         }
     }
 
-    /// Delivers data to a stream that has a handle. Returns the reader's waker if the reader now has something to read.
+    /// Appends received data to the input buffer of a stream that the application has not dropped. Returns the reading task's waker, unless
+    /// a reply of known length is still incomplete.
     #[inline]
     pub(super) fn on_data(&mut self, id: CellId, bytes: &[u8], more: bool) -> Option<Waker> {
         let (session, cell) = (&mut self.session, self.cells.get_mut(id)?);
@@ -130,8 +135,9 @@ impl Inner {
         if cell.is_within_reply() { None } else { cell.reader.take() }
     }
 
-    /// Takes out a reply's buffer for a [read in place](crate::session::NextRead::Payload) of `bytes` bytes. Returns
-    /// `None` unless they fit into the buffer and belong to that reply, apart from the next frame's header.
+    /// Takes the buffer in which a stream collects an RPC reply, so that `bytes` bytes can be read from the socket directly into it.
+    ///
+    /// Returns `None` unless they fit into the buffer and belong to that reply, apart from the next frame's header.
     pub(in crate::driver) fn take_reply(&mut self, key: StreamKey, bytes: usize) -> Option<BytesMut> {
         let cell = self.cell_of(key).filter(|cell| cell.is_within_reply())?;
         let end = cell.input.len() + bytes;
@@ -139,8 +145,10 @@ impl Inner {
             .then(|| std::mem::take(&mut cell.input))
     }
 
-    /// Puts a reply's buffer back after `read` bytes were appended to it. The last of those bytes must still go through
-    /// the session's parser, so this moves them to `rest` and returns their number.
+    /// Returns a stream's reply buffer after a socket read has appended `read` bytes directly to it.
+    ///
+    /// The frame's final byte and the next frame's header must still go through the session's parser. If they were read, this moves them to
+    /// `rest`, and returns their number.
     pub(in crate::driver) fn return_reply(
         &mut self,
         key: StreamKey,

@@ -33,7 +33,8 @@ pub(in crate::driver) struct ExchangeId {
     pub(in crate::driver) number: u64,
 }
 
-/// The requests of a connection that are not completely written. Each entry was made by a caller that waits for it.
+/// The RPC requests of a connection that are not completely written. The queues need no limit of their own, because each request has a
+/// caller that waits for it.
 #[derive(Debug, Default)]
 pub(super) struct Requests {
     last_number: u64,
@@ -42,13 +43,11 @@ pub(super) struct Requests {
     /// Queued requests that reuse an idle stream. They overtake the requests that need a new stream while the limit of
     /// unacknowledged streams is reached.
     reusing: VecDeque<(u64, ExchangeId)>,
-    /// Requests that have begun and have send window, in round-robin order.
+    /// Partly sent requests whose streams have flow-control credit for another frame, in round-robin order.
     continuing: VecDeque<ExchangeId>,
-    /// The requests whose first frames are in the output that the driver is writing, each with the byte range of those
-    /// frames in that output.
+    /// The requests whose first frames are in the batch being written to the socket, each with the byte range of those frames in the batch.
     begun: Vec<(ExchangeId, Range<usize>)>,
-    /// The total length of the output that the driver has taken for its current write, including the bytes that are
-    /// already written.
+    /// The total length of the batch of frames being written to the socket, including the bytes that are already written.
     batch_bytes: usize,
 }
 
@@ -59,14 +58,15 @@ impl Inner {
         self.requests.last_number
     }
 
-    /// Adds a stream that its first request will open.
+    /// Allocates the local state of a stream without sending SYN. The stream is opened on the wire when its first request is sent.
     pub(in crate::driver) fn add_unopened(&mut self, is_unary: bool) -> CellId {
         let mut cell = Cell::new(StreamKey::NONE);
         cell.exchange.is_unary = is_unary;
         self.cells.insert(cell)
     }
 
-    /// Queues a request. Returns the number for the stream's next exchange.
+    /// Queues an RPC request for the connection's task to send. Returns a fresh number, which will identify the following request on this
+    /// stream.
     pub(in crate::driver) fn begin(&mut self, id: ExchangeId, request: Request) -> u64 {
         let place = self.next_exchange_number();
         let (is_running, takes_streams) = (self.is_running(), self.takes_streams());
@@ -114,8 +114,8 @@ impl Inner {
         matches!(self.cells[id.cell].exchange.progress, Progress::Unread(_))
     }
 
-    /// Returns the request's position in [`Requests::begun`], if its first frame is in the output that the driver is
-    /// writing and the connection has accepted no byte of that frame.
+    /// Returns the request's position in [`Requests::begun`], if its first frame is in the batch being written to the socket and the socket
+    /// has accepted no byte of that frame.
     fn unwritten_beginning(&self, id: ExchangeId) -> Option<usize> {
         // Without vectored writes, the connection may be an OpenSSL stream. Such a stream encrypts, and later sends,
         // bytes of a write that it has reported as pending, so those bytes cannot count as unsent.
@@ -126,10 +126,9 @@ impl Inner {
         self.requests.begun.iter().position(|(begun, frames)| *begun == id && frames.start >= written)
     }
 
-    /// Removes an unsent request's frames from the output that the driver has taken and that waits for the connection
-    /// to become writable.
+    /// Removes an unsent request's frames from the partly written batch that waits for the socket to become writable.
     ///
-    /// Returns false if the frames are not there, or if the driver is writing that output at this moment.
+    /// Returns false if the frames are not there, or if the connection's task is writing that batch at this moment.
     fn remove_from_blocked_batch(&mut self, id: ExchangeId) -> bool {
         let Some(position) = self.unwritten_beginning(id).filter(|_| !self.blocked_batch.is_empty()) else {
             return false;
@@ -144,7 +143,7 @@ impl Inner {
         self.writing -= frames.len();
         let cell = &mut self.cells[id.cell];
         if cell.exchange.progress == Progress::Unaccepted {
-            // The SYN was among those frames, so the peer needs no RST.
+            // The stream's SYN was removed with the request, so the peer never learns of the stream and needs no RST.
             self.session.forget(std::mem::replace(&mut cell.key, StreamKey::NONE));
         }
         self.wake_driver();
@@ -166,10 +165,10 @@ impl Inner {
         !self.requests.continuing.is_empty()
     }
 
-    /// Appends the frames of requests to the output that the driver is about to take.
+    /// Appends frames of the queued RPC requests to the output, just before the output is written to the socket.
     pub(super) fn frame_requests(&mut self) {
-        // Count the unfinished requests before new ones join their queue, so that a new request gets no second frame in
-        // this write. Its frames must be contiguous, so that they can be removed as one range if it is cancelled.
+        // Count the partly sent requests before `begin_queued` adds new ones to `continuing`, so that a new request gets only its first
+        // data frame in this batch. Its bytes are then contiguous, and can be removed as one range if it is cancelled.
         let turns = self.requests.continuing.len();
         self.requests.begun.clear();
         if self.can_begin() {
@@ -196,7 +195,8 @@ impl Inner {
         let limit = self.output_len() + OUTPUT_WRITERS_MAX + LARGE_WRITE_BYTES;
         while let room @ 1.. = limit.saturating_sub(self.output_len()) {
             let Requests { opening, reusing, .. } = &mut self.requests;
-            // New streams leave some room, so that a caller with an idle stream need not wait behind a whole burst of large requests.
+            // Requests on new streams may not use the batch's last `LARGE_WRITE_BYTES`, so that a request on a reused stream need not wait
+            // behind a whole burst of large requests.
             let may_open = room > LARGE_WRITE_BYTES && self.session.opens_left() > 0;
             let is_older = |(place, _): &(u64, _)| reusing.front().is_none_or(|(other, _)| place < other);
             let queue = if may_open && opening.front().is_some_and(is_older) { opening } else { reusing };
@@ -268,7 +268,8 @@ impl Inner {
         }
     }
 
-    /// Withdraws every request of which the connection has taken no byte, when the session ends.
+    /// When the session ends, fails the requests of which no byte was written to the socket, and marks them as unread, so that their
+    /// callers can safely retry them.
     pub(super) fn withdraw_all(&mut self) {
         self.fail_queued(OpenError::Over);
         self.requests.continuing.clear();
