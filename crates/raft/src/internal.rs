@@ -28,9 +28,10 @@ pub mod consul {
     pub use crate::storage::consul::{LogStore, Summary, import, inspect, is_consuls};
 }
 
-/// The effect of a `peers.json` on an import.
+/// Tells how Raft's recovery file `peers.json`, which overrides the cluster's servers, affects the import of Consul's data directory.
 pub trait SummaryInternals {
-    /// Returns the configuration that the server starts with after the import.
+    /// Returns the Raft configuration that the server starts with once Consul's data is imported: from `peers.json` if there is one, and
+    /// otherwise from Consul's data.
     fn next_configuration(&self) -> &Configuration;
 
     /// Checks that the server `id` accepts the `peers.json` in `raft`, if there is one.

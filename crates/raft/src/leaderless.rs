@@ -9,7 +9,8 @@ use crate::{Configuration, Server};
 #[derive(Debug)]
 pub(crate) struct Leaderless {
     pub(crate) since: Instant,
-    /// The cause has been logged. Campaigns repeat several times a second, so it is logged once in each period.
+    /// True once the server has logged why it has no leader. Campaigns repeat several times a second, so the warning is not repeated until
+    /// the server has found a leader and lost it again.
     pub(crate) is_logged: bool,
     /// What happened to the last vote or pre-vote request to each voter, by the voter's id.
     last_results: BTreeMap<String, String>,

@@ -17,8 +17,10 @@ pub trait StateMachine: Send + Sync + 'static {
     /// An entry cannot be applied; the text names it. The server stops.
     fn apply(&self, entries: &[Entry]) -> Result<Vec<Output>, String>;
 
-    /// As [`apply`](Self::apply), but only the entries for which `awaited` is true have a proposer on this server. The outputs of
-    /// the others are dropped unread, so a placeholder such as `Box::new(())` is enough for each of them.
+    /// Applies committed entries like [`apply`](Self::apply), but may skip building outputs that nobody reads.
+    ///
+    /// `awaited[i]` is true if a caller on this server waits for the output of `entries[i]`. The other outputs are dropped unread, so a
+    /// placeholder such as `Box::new(())` is enough for each of them.
     ///
     /// # Errors
     /// As [`apply`](Self::apply).

@@ -1,4 +1,4 @@
-//! A running server: its state, and the tasks around the engine.
+//! A running Raft server: its shared state, and the tasks that run beside openraft, such as the election timer and the log writer.
 mod applying; // entries and snapshots on their way into the state machine
 mod elections; // election timeouts, pre-votes, and stepping down
 mod follower; // requests of other servers
@@ -89,11 +89,11 @@ pub(crate) struct Node {
     /// Wakes the election timer.
     timer: Notify,
     started: Instant,
-    /// Time until which this server [serves](crate::Raft::serves), in microseconds since the start, or 0 if it does not
-    /// serve. It is atomic because every client request reads it.
+    /// Time until which this server may answer clients as the leader, in microseconds since `started`, or 0 if it may not. It is atomic
+    /// because every client request reads it.
     serves_until: AtomicU64,
-    /// Time until which reads may rely on the leader's lease, in microseconds since the start. It equals `serves_until`, but is 0 once
-    /// this leader has sent `TimeoutNow`.
+    /// Time until which the leader may answer reads without asking a quorum (the leader lease), in microseconds since `started`. It is 0 if
+    /// this server does not serve as the leader, or has sent `TimeoutNow` in this term to transfer leadership.
     lease_end: AtomicU64,
     /// The published result of [`State::is_behind_leader`]. It is atomic because every client request reads it.
     pub(crate) is_behind_leader: AtomicBool,
@@ -108,7 +108,7 @@ pub(crate) struct Node {
     pub(crate) trailing_logs: AtomicU64,
     /// Time of the last warning about a leader that this server does not recognize as a member of its cluster.
     stranger_logged: Mutex<Option<Instant>>,
-    /// Held from the decision to vote, campaign or follow a new leader until the engine has recorded it.
+    /// Held from the decision to vote, campaign or follow a new leader until openraft has recorded it.
     ballot: AsyncMutex<()>,
     /// Held while a membership change is committed, and during a leadership transfer or a restore.
     administration: AsyncMutex<()>,
@@ -123,7 +123,7 @@ pub(crate) struct Node {
     log: LogIo,
     snapshots: Snapshots,
     stopped: Latch,
-    /// Set once the engine has ended and the log's files are closed.
+    /// Set once openraft has ended and the log's files are closed.
     ended: Latch,
     metrics: Metrics,
 }
@@ -136,7 +136,8 @@ impl Node {
         state
     }
 
-    /// Changes the state, publishes the resulting view and lease, and wakes the tasks that wait for a condition.
+    /// Changes the state, publishes what follows from it (role, leader, servers, and the end of the leader lease), and wakes the tasks that
+    /// wait for a condition.
     pub(crate) fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let mut state = self.state();
         let result = change(&mut state);

@@ -35,7 +35,7 @@ pub struct Options {
     pub segment_bytes: u64,
     /// Seed of the random parts of timeouts.
     pub seed: u64,
-    /// Wraps each task that the server spawns for itself, to instrument or to suspend it. The engine's own tasks are not wrapped.
+    /// Wraps each task that the server spawns for itself, to instrument or to suspend it. The tasks that openraft spawns are not wrapped.
     pub task_wrapper: Option<TaskWrapper>,
 }
 
@@ -51,7 +51,7 @@ impl TaskWrapper {
         Self(Arc::new(wrap))
     }
 
-    /// Returns the task that runs in the place of `task`.
+    /// Calls the wrapping function on `task`, and returns the future to spawn instead of `task`.
     pub fn wrap(&self, task: Task) -> Task {
         self.0(task)
     }

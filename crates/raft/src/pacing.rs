@@ -13,7 +13,8 @@ use std::time::Duration;
 /// write at most, unless the follower's disk is the limit.
 const BATCHES_PER_ROUND_TRIP_MAX: u32 = 32;
 
-/// Longest round trip within which batches are not paced, because tokio's timers have a resolution of one millisecond.
+/// A follower whose round trip is at most this long gets one batch of entries at a time. Spacing several batches within so short a round
+/// trip is impossible, because tokio's timers have a resolution of one millisecond.
 const UNPACED_ROUND_TRIP_MAX: Duration = Duration::from_millis(2);
 
 /// Number of recent measurements from which a follower's round-trip time and service time are estimated.

@@ -72,16 +72,20 @@ impl Raft {
         self.0.view.borrow().clone()
     }
 
-    /// Subscribes to changes of the [`view`](Self::view). The server blocks while you borrow a value from the receiver,
-    /// so drop the borrow before you call any method of the server.
+    /// Subscribes to changes of the role, the leader and the cluster's servers (the [`view`](Self::view)).
+    ///
+    /// The server blocks while you borrow a value from the receiver, so drop the borrow before you call any method of the server.
     pub fn watch(&self) -> watch::Receiver<View> {
         self.0.view.subscribe()
     }
 
-    /// Signals whenever the [`view`](Self::view) (role, leader and servers) may have changed, and whenever [`serves`](Self::serves) or
-    /// [`is_behind_leader`](Self::is_behind_leader) has become true.
+    /// Signals whenever the role, the leader or the cluster's servers may have changed.
     ///
-    /// A call that waits for a leader need not poll. The end of a lease is not signalled.
+    /// It also signals when this server becomes ready to answer clients as the leader ([`serves`](Self::serves)), and when
+    /// [`is_behind_leader`](Self::is_behind_leader) becomes true.
+    ///
+    /// A call that waits for a leader need not poll. There is no signal when `serves` becomes false only because no quorum has responded in
+    /// time.
     pub fn leader_changes(&self) -> watch::Receiver<()> {
         self.0.leader_changes.subscribe()
     }
@@ -104,22 +108,28 @@ impl Raft {
         }
     }
 
-    /// True if this server is the leader, has applied all that earlier leaders committed, and has heard from a quorum
-    /// within the lease duration. It then accepts commands, and can [`confirm`](Self::confirm) reads. There is one
-    /// exception: if the cluster's only voter cannot begin a term because its disk is full, this is true although
-    /// commands are refused, so that reads keep working.
+    /// True if this server is a leader that is ready for clients.
+    ///
+    /// It must have applied all that earlier leaders committed, have heard from a quorum within the lease duration, and not be transferring
+    /// leadership or restoring a snapshot. It then accepts commands, and can [`confirm`](Self::confirm) reads. There is one exception: if
+    /// the cluster's only voter cannot begin a term because its disk is full, this is true although commands are refused, so that reads
+    /// keep working.
     pub fn serves(&self) -> bool {
         self.0.serves()
     }
 
-    /// True if this server [serves](Self::serves) and holds its lease at this moment, so that no other server leads, and a read needs
-    /// no confirmation. After a failed [`transfer`](Self::transfer), it can stay false for the rest of the term.
+    /// True if no other server can be the leader at this moment, so that a read needs no confirmation by a quorum.
+    ///
+    /// This server must be a ready leader ([`serves`](Self::serves)) that a quorum has recently promised not to replace (the leader lease).
+    /// After a failed [`transfer`](Self::transfer), this can stay false for the rest of the term.
     pub fn leads(&self) -> bool {
         self.0.leads()
     }
 
-    /// Returns how much longer this server [serves](Self::serves) if no follower responds again, or zero if it does not
-    /// serve now. A leadership transfer can end that earlier.
+    /// Returns how much longer this server may answer clients as the leader ([`serves`](Self::serves)) if no follower responds again, or
+    /// zero if it may not now.
+    ///
+    /// A leadership transfer can end that earlier.
     pub fn lease_left(&self) -> Duration {
         self.0.lease_left()
     }
@@ -232,8 +242,8 @@ impl Raft {
     /// Transfers leadership to the voter with the id `to`, or to the voter with the longest log. Pending commands
     /// complete first, and new ones are refused during the transfer.
     ///
-    /// The `TimeoutNow` request that starts the other server's election may arrive even after the transfer has failed.
-    /// So once it is sent, this server no longer [holds a lease](Self::leads) in this term, and must
+    /// The `TimeoutNow` request that starts the other server's election may arrive even after the transfer has failed. So once it is sent,
+    /// this server cannot rule out another leader for the rest of this term ([`leads`](Self::leads) is false), and must
     /// [`confirm`](Self::confirm) each read.
     ///
     /// # Errors

@@ -28,8 +28,8 @@ use tokio::{
     task::{spawn_blocking, yield_now},
 };
 
-/// Longest time for which one job keeps the runtime's tasks waiting. It is a quarter of the shortest interval between Consul's
-/// heartbeats.
+/// Longest time for which a blocking job, such as a log sync, may hold up the Raft runtime's async tasks before a second thread takes them
+/// over. It is a quarter of the shortest interval between Consul's heartbeats.
 const TAKEOVER_DELAY: Duration = Duration::from_millis(25);
 
 /// If the average duration of a kind of blocking job exceeds this, such jobs run on other threads instead of Raft's own.
@@ -73,7 +73,8 @@ impl RaftRuntime {
         &self.handle
     }
 
-    /// Returns a function that reports the time spent in tasks and jobs since the start.
+    /// Returns a function that reports how long this runtime has been busy since it started, polling async tasks or running blocking work
+    /// such as log syncs on the same thread.
     pub fn busy_time(&self) -> impl Fn() -> Duration + Send + use<> {
         let (metrics, jobs) = (self.handle.metrics(), self.jobs.clone());
         move || metrics.worker_total_busy_duration(0) + jobs.0.state.lock().time_in_jobs
@@ -125,8 +126,8 @@ pub(crate) enum JobKind {
     Apply,
 }
 
-/// Runs a blocking job: on the runtime's own thread (through `inline`) if jobs of its kind have been brief, and otherwise wherever
-/// `elsewhere` puts it.
+/// Runs a blocking job. It is queued in `inline`, for the Raft runtime's own thread, if recent jobs of this `kind` have been brief on
+/// average. Otherwise, or if `inline` is `None`, it is passed to `elsewhere`, which must run it.
 ///
 /// The receiver fails if the job panics or is dropped.
 pub(crate) fn dispatch<T: Send + 'static>(
@@ -160,7 +161,8 @@ pub(crate) fn dispatch<T: Send + 'static>(
 struct AverageDuration(AtomicU64);
 
 impl AverageDuration {
-    /// Adds a duration with a weight of one eighth. It is capped, so that it takes three slow jobs in a row to exceed [`BRIEF_MAX`].
+    /// Adds one blocking job's duration to the moving average, with a weight of one eighth. The duration is capped, so that it takes three
+    /// long jobs in a row to raise the average from zero above [`BRIEF_MAX`].
     fn record(&self, duration: Duration) {
         let micros = duration.min(BRIEF_MAX * 4).as_micros() as u64;
         self.0.store((self.0.load(Relaxed) * 7 + micros) / 8, Relaxed);
@@ -174,9 +176,10 @@ impl AverageDuration {
 #[derive(Default)]
 struct JobQueue {
     state: Mutex<QueueState>,
-    /// Wakes the thread that drives the runtime when a job is queued.
+    /// Wakes the thread that polls the async tasks when blocking work, such as a log sync, is queued for it.
     queued: Notify,
-    /// Wakes the standby thread, which takes the runtime over from a stalled job, when that thread waits without a deadline.
+    /// Wakes the runtime's spare thread when blocking work begins after an idle period. The spare thread times that work, and takes over
+    /// polling the async tasks if it lasts too long.
     standby: Condvar,
     average_append: AverageDuration,
     average_apply: AverageDuration,
@@ -186,7 +189,7 @@ struct JobQueue {
 struct QueueState {
     /// The jobs that wait to run. The queue is bounded by its senders: a server has one job of each kind at a time.
     queue: VecDeque<Job>,
-    /// Time at which the thread that drives the runtime last began a blocking job.
+    /// Time at which the thread that polls the async tasks last interrupted that to run blocking work, such as a log sync.
     began: Option<Instant>,
     activity: DriverActivity,
     /// True while the standby thread, which watches for stalled jobs, waits without a deadline because no job has begun for
@@ -201,9 +204,10 @@ struct QueueState {
 enum DriverActivity {
     #[default]
     NoJob,
-    /// The thread that drives the runtime is in a blocking job, so no thread runs the async tasks.
+    /// The thread that normally polls the async tasks is running blocking work, such as a log sync, so no thread polls them.
     DriverInJob,
-    /// The second thread has taken the async tasks over, and the first still runs its blocking job. No thread is on standby.
+    /// Blocking work has held up one of the runtime's two threads for too long, and the other thread polls the async tasks in its place. No
+    /// spare thread is left until that work ends.
     TakenOver,
 }
 
@@ -223,8 +227,8 @@ impl JobQueue {
         }
     }
 
-    /// The main loop of both threads. Until the runtime is closed, a thread either drives the runtime or stands by to take it over from a
-    /// stalled job.
+    /// The main loop of each of the runtime's two threads. One thread (`is_driver`) polls the async tasks and runs blocking jobs between
+    /// them. The other waits, and swaps roles with it if a blocking job takes too long.
     fn run_thread(&self, runtime: &Runtime, mut is_driver: bool) {
         let mut delivery = None;
         while is_driver || self.stand_by() {
@@ -243,13 +247,14 @@ impl JobQueue {
         }
     }
 
-    /// Delivers the result of the last job, and waits for the next. Returns `None` if the runtime is closed. tokio
-    /// polls this future only after the tasks that are ready, so a leader has sent its entries to the followers before
-    /// it syncs them.
+    /// Delivers the result of the previous blocking job, and waits for the next job. Returns `None` if the runtime is closed.
+    ///
+    /// tokio polls this future only after the tasks that are ready. So the tasks that send a leader's entries to its followers run before
+    /// the job that syncs those entries blocks the thread.
     async fn next_job(&self, delivery: Option<Action>) -> Option<Job> {
         if let Some(deliver) = delivery {
             deliver();
-            // The tasks that the result has woken come before a job that is queued already.
+            // Let the tasks that were waiting for the delivered result run before the next queued job blocks this thread.
             if !self.state.lock().queue.is_empty() {
                 yield_now().await;
             }
@@ -276,8 +281,8 @@ impl JobQueue {
         }
     }
 
-    /// Waits until the other thread, which drives the runtime, has been in one blocking job for [`TAKEOVER_DELAY`]. Returns false if the
-    /// runtime is closed.
+    /// Blocks the runtime's spare thread until the thread that polls the async tasks has been stuck in blocking work, such as a log sync,
+    /// for [`TAKEOVER_DELAY`]. The caller must then poll the tasks itself. Returns false if the runtime is closed.
     fn stand_by(&self) -> bool {
         let mut state = self.state.lock();
         while !state.is_closed {

@@ -20,7 +20,7 @@ pub(crate) struct ConfigurationAt {
     pub(crate) configuration: Arc<Configuration>,
 }
 
-/// State of a server. The engine changes vote and log here before it reports the change to any peer.
+/// State of a Raft server. openraft's storage callbacks update the vote and the log here before openraft reports the change to any peer.
 #[derive(Debug)]
 pub(crate) struct State {
     own: Header,
@@ -33,15 +33,15 @@ pub(crate) struct State {
     pub(crate) decided: bool,
     pub(crate) tail: Tail,
     pub(crate) committed: Position,
-    /// Last entry that the engine counts as applied.
+    /// Last entry that openraft counts as applied.
     pub(crate) applied: Position,
-    /// Last entry that the state machine reflects. It is behind `applied` while a snapshot is withheld as possibly uncommitted, and ahead
-    /// of `applied` while the log is received again after a rollback.
+    /// Last entry that the state machine reflects. It is behind `applied` while a received snapshot is not loaded yet, because it may be
+    /// uncommitted. It is ahead of `applied` while the server fetches the log again after discarding an uncommitted snapshot.
     pub(crate) visible: Position,
     /// True while this server restores a snapshot, which it withholds from the state machine until it has won the next term.
     pub(crate) is_restoring: bool,
-    /// After a rollback, this server votes as if it still had the entries that it acknowledged before. The floor
-    /// records where they ended.
+    /// Where this server's log ended before the server discarded it together with an uncommitted snapshot. The server votes as if it still
+    /// had that log, so that it helps elect no leader that lacks entries which it has acknowledged.
     pub(crate) floor: Floor,
     /// Newest snapshot of applied entries.
     pub(crate) snapshot: Option<SnapshotMeta>,
@@ -52,7 +52,7 @@ pub(crate) struct State {
     pub(crate) tenure: Option<Tenure>,
     /// The leader of this term if that is another server. It is cleared when the election timer fires.
     pub(crate) leader: Option<Header>,
-    /// Term of the last request that the engine accepted, and the position up to which that request showed the log to match.
+    /// Term of the last AppendEntries request that openraft accepted, and the position up to which that request showed the log to match.
     pub(crate) acknowledged: Option<(u64, Position)>,
     /// Term of a leader that this server has heard but cannot follow, because a full disk keeps it from storing the new
     /// term. It is 0 if there is none.
@@ -63,8 +63,8 @@ pub(crate) struct State {
     /// End of the lease that this server may have granted before its restart, to the candidate in `vote`. Until then it
     /// neither campaigns nor votes for another server.
     inherited_lease: Instant,
-    /// Lease that this server grants to its leader. It is stored on disk, so that the server can honour it after a
-    /// restart.
+    /// How long this server promises, in each response to its leader, not to vote for another server (the leader lease). At least this
+    /// duration is stored on disk, so that the server can keep the promise after a restart.
     pub(crate) granted_lease: Duration,
     /// Time of the next campaign.
     pub(crate) campaign_at: Instant,
@@ -85,7 +85,7 @@ pub(crate) struct State {
     pub(crate) disk_error: Option<String>,
     pub(crate) stopped: bool,
     pub(crate) failure: Option<Arc<str>>,
-    /// The [`View`] may have changed.
+    /// The role, term, leader, configuration or failure may have changed, so subscribers must be sent a new [`View`].
     pub(crate) view_changed: bool,
 }
 
@@ -129,10 +129,11 @@ impl State {
         }
     }
 
-    /// Honours the lease that this server may have granted before its start.
+    /// Keeps a promise that this server may have made to a leader just before restarting: not to campaign or vote for another server for
+    /// the duration `lease`.
     pub(crate) fn inherit_lease(&mut self, lease: Duration) {
         if !self.vote.candidate.is_empty() && self.vote.candidate != self.own.id {
-            // A tenth more, for clocks that drift.
+            // Wait 10% longer than the promised time, because the leader's clock may run slower than this server's.
             self.inherited_lease = self.now + self.timing.lease.max(lease) * 11 / 10;
         }
         self.granted_lease = self.timing.lease.min(lease);
@@ -155,9 +156,8 @@ impl State {
         responsive.map(|follower| follower.matched).fold(self.applied.index, u64::min)
     }
 
-    /// True if a request has no entries and no new commit index, and only repeats the previous request that the engine
-    /// has acknowledged. A leader sends an idle follower up to ten of these a second, and they are answered without
-    /// calling the engine.
+    /// True if a request has no entries and no new commit index, and only repeats the previous request that openraft has acknowledged. A
+    /// leader sends an idle follower up to ten of these a second, and they are answered without calling openraft.
     pub(crate) fn is_repetition(&self, request: &AppendEntriesRequest, commit: Option<Position>) -> bool {
         request.entries.is_empty()
             && self.acknowledged == Some((request.term, request.previous()))
@@ -241,13 +241,13 @@ impl State {
         self.view_changed = true;
     }
 
-    /// Records the engine's new vote. Returns true if it differs from the vote on disk.
+    /// Records the vote that openraft is saving. Returns true if it differs from the vote on disk.
     pub(crate) fn set_vote(&mut self, vote: Vote, decided: bool) -> bool {
         let is_new = vote != self.vote;
         let has_won = decided && vote.candidate == self.own.id && !self.stopped;
         (self.vote, self.decided, self.leader, self.overheard_term) = (vote, decided, None, 0);
-        // Once another leader has won an election, the lease from before the restart must be over. If the vote is
-        // unchanged, the same leader still relies on that lease.
+        // Once another leader has won an election, this server's promise from before its restart not to vote against the old leader is
+        // void. If the vote is unchanged, the same leader still relies on that promise.
         if decided && is_new {
             self.inherited_lease = self.now;
         }
@@ -277,7 +277,8 @@ impl State {
         true
     }
 
-    /// Notes the leader of a term that a full disk keeps this server from entering, so that calls can be forwarded to it.
+    /// Remembers `from` as the leader of `term` although this server cannot follow it, because its disk is too full to store the new term.
+    /// Client calls can then still be forwarded to that leader.
     pub(crate) fn overheard(&mut self, term: u64, from: &Header) {
         if self.tenure.is_none() && term >= self.known_term() {
             self.view_changed |= self.leader.as_ref() != Some(from) || self.overheard_term != term;
@@ -288,8 +289,8 @@ impl State {
 
     /// True if this follower has not heard its leader for twice the heartbeat timeout.
     ///
-    /// It is always false for a leader whose term a full disk keeps this server from entering (see [`overheard`](Self::overheard)),
-    /// because its requests do not update `contact`.
+    /// It is always false while this server's disk is too full to store the leader's new term, because that leader's requests do not update
+    /// `contact`.
     pub(crate) fn is_leader_overdue(&self) -> bool {
         let follows = self.leader.is_some() && self.tenure.is_none() && self.overheard_term == 0;
         follows && self.contact.is_some_and(|contact| contact + self.timing.timeout * 2 < self.now)
@@ -342,7 +343,8 @@ impl State {
         Some(if self.is_alone() { self.now } else { confirmed.at })
     }
 
-    /// True if this server leads and has applied an entry of its own term, and with it all that earlier leaders committed.
+    /// True if this server leads, is not paused for a leadership transfer or a restore, and has applied an entry of its own term, and with
+    /// it all that earlier leaders committed.
     pub(crate) fn is_serving(&self) -> bool {
         self.tenure.as_ref().is_some_and(|tenure| !tenure.paused) && self.applied.term == self.vote.term
     }
@@ -402,8 +404,8 @@ impl State {
         other.voters().any(|voter| voter.id == self.own.id || self.trusts(&voter.id))
     }
 
-    /// True if the log begins at a snapshot, and no later entry is known to be committed. The snapshot may then come
-    /// from a restore or a recovery that the cluster never committed.
+    /// True if the log begins at a snapshot, and no later entry is known to be committed. The snapshot may then be one that the cluster
+    /// never committed: a restored backup, or the result of a `peers.json` recovery. It is false on the cluster's only voter.
     pub(crate) fn may_roll_back(&self) -> bool {
         self.committed.index > 0
             && !self.is_alone()
@@ -415,7 +417,8 @@ impl State {
     pub(crate) fn roll_back(&mut self) {
         (self.tail, self.committed, self.applied, self.snapshot, self.applied_servers) = Default::default();
         self.unapplied_servers.clear();
-        // The new engine knows no leader. Clear these, so that the leader's next request is passed to the engine.
+        // openraft is restarted next, and then knows no leader. Forget the leader here too, so that its next request is passed to openraft
+        // instead of being answered from this state.
         (self.decided, self.leader, self.acknowledged) = (false, None, None);
         self.inherited_lease = self.inherited_lease.max(self.now + self.timing.promise);
         self.servers_changed();
@@ -463,7 +466,7 @@ impl State {
 
     pub(crate) fn set_applied(&mut self, applied: Position) {
         (self.applied, self.committed) = (applied, self.committed.max(applied));
-        // A leader has caught up once it has applied an entry of its own term. The index is not fixed at the election,
+        // A leader has caught up once it has applied an entry of its own term. `catch_up_to` is set only now, and not at the election,
         // because a later leader may truncate the log below this leader's first entry.
         if self.is_serving() {
             self.catch_up_to.get_or_insert(applied.index);

@@ -3,7 +3,7 @@ use std::{collections::VecDeque, ops::Range};
 
 use crate::{Entry, Position};
 
-/// Capacity in entries up to which the cache is never shrunk.
+/// The in-memory cache of the newest log entries is not shrunk while it has capacity for at most this many entries.
 const SLOTS_KEPT: usize = 2048;
 
 /// The in-memory part of the log. It includes entries that are not synced to disk yet.
@@ -12,7 +12,7 @@ pub(crate) struct Tail {
     /// The position that precedes the log's first entry.
     start: Position,
     last: Position,
-    /// First entry of each term after `start`.
+    /// The position of the first entry of each term, among the entries that have not been compacted away.
     terms: Vec<Position>,
     /// Newest entries, up to `last`: all that are not on disk yet, and some that are.
     cache: VecDeque<Entry>,

@@ -25,8 +25,9 @@ pub(crate) struct Stamp {
     pub(crate) at: Instant,
 }
 
-/// An unbroken series of heartbeats that a follower has accepted on one connection, while reporting that it still has
-/// all its acknowledged entries.
+/// The times of the first and the latest response in an unbroken series of heartbeats that a follower has accepted on one connection.
+///
+/// The series ends if a response shows that the follower's log is shorter than what it had acknowledged.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HeartbeatRun {
     pub(crate) first_answered: Instant,
@@ -38,12 +39,14 @@ pub(crate) struct HeartbeatRun {
 pub(crate) struct Follower {
     /// The newest request that this follower has responded to in this term.
     pub(crate) answered: Option<Stamp>,
-    /// The duration of the lease that this follower grants with each response. It is at most the leader's own lease duration.
+    /// How long this follower promises, with each response, not to vote for another server. It is capped at the leader's own setting for
+    /// that time.
     pub(crate) lease: Duration,
     /// Index up to which this follower's log equals the leader's.
     pub(crate) matched: u64,
     pub(crate) heartbeat_run: Option<HeartbeatRun>,
-    /// The time since which this follower has accepted every heartbeat on one connection, or `None` if it is unreachable.
+    /// The time since which this follower has accepted every heartbeat on one connection, or `None` if it is unreachable or has rejected
+    /// the latest heartbeat.
     pub(crate) reachable_since: Option<Instant>,
     /// Last index of the snapshot that is being sent to this follower, if any.
     pub(crate) snapshot_in_flight: Option<u64>,
@@ -57,13 +60,13 @@ pub(crate) struct Follower {
 }
 
 impl Follower {
-    /// Returns the index after which this follower needs entries, or `None` if it is unreachable.
+    /// Returns the index after which this follower needs entries, or `None` if it is unreachable and no snapshot is being sent to it.
     pub(crate) fn needs_entries_after(&self) -> Option<u64> {
         self.snapshot_in_flight.or(self.reachable_since.map(|_| self.matched))
     }
 }
 
-/// State of a leader in one term. Dropping it wakes all that wait for the leader.
+/// State of a leader in one term. Dropping it wakes all tasks that wait for the leader.
 #[derive(Debug)]
 pub(crate) struct Tenure {
     /// Time of the election or of the last membership change. The leader does not step down for lack of a quorum until
@@ -72,9 +75,8 @@ pub(crate) struct Tenure {
     pub(crate) followers: BTreeMap<String, Follower>,
     /// True during a leadership transfer or a restore. The leader then refuses commands and reads.
     pub(crate) paused: bool,
-    /// This leader has asked another server to take over. Even after a failed transfer the request may still arrive, at
-    /// any time, and voters ignore the lease in the election that it starts. So no further read in this term may rely
-    /// on the lease.
+    /// This leader has sent `TimeoutNow` to ask another server to take over. Even after a failed transfer the request may still arrive, and
+    /// voters then ignore their promise not to replace this leader. So every further read in this term needs a quorum's confirmation.
     pub(crate) has_sent_timeout_now: bool,
     /// The remaining byte budget for pending proposals.
     pub(crate) budget: Arc<Semaphore>,
@@ -84,7 +86,8 @@ pub(crate) struct Tenure {
     pub(crate) established: Latch,
     /// Newest request that a quorum has answered.
     pub(crate) confirmed: Option<Stamp>,
-    /// End of the time in which a quorum votes for no other server. A server that is the only voter needs none.
+    /// End of the leader lease: until then, a quorum has promised not to vote for another server. It is `None` before a quorum has
+    /// responded, and if this server is the only voter, which needs no such promise.
     pub(crate) lease_end: Option<Instant>,
     /// Sequence number of the last request that was sent.
     sent: u64,
@@ -126,8 +129,8 @@ impl Tenure {
         self.count(own, configuration, now);
     }
 
-    /// Recomputes `confirmed` and the lease from the followers' responses, and releases the reads that a quorum has
-    /// confirmed.
+    /// Recomputes from the followers' responses the newest request that a quorum has answered, and until when a quorum has promised to
+    /// elect no other leader. Then it wakes the linearizable reads that began before that request.
     pub(crate) fn count(&mut self, own: &str, configuration: &Configuration, now: Instant) {
         // The leader counts as having responded to all of its own requests.
         let itself = Stamp { number: self.sent + 1, at: now };
@@ -141,7 +144,8 @@ impl Tenure {
         self.reads.drain(..released).for_each(|(_, read)| read.set());
     }
 
-    /// Registers a read. Its latch is set when a quorum has answered a later request, or when this server stops leading.
+    /// Registers a linearizable read, and asks for heartbeats at once. The returned one-shot signal is set when a quorum has answered a
+    /// request sent after this call, or when this server stops leading.
     pub(crate) fn read(&mut self, configuration: &Configuration) -> Latch {
         if let Some((_, shared)) = self.reads.back().filter(|(before, _)| *before == self.sent) {
             return shared.clone();

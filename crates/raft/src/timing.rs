@@ -16,14 +16,14 @@ pub(crate) struct Timing {
     /// The leader's lease. Once a quorum has responded to a heartbeat, the leader serves until this long after it sent
     /// that heartbeat, unless the followers grant a shorter lease.
     pub(crate) lease: Duration,
-    /// After a heartbeat, a follower votes for no other server for this long. It exceeds `lease` by more than clocks
-    /// can drift.
+    /// After a heartbeat, a follower votes for no other server for this long. It is half as long again as `lease`, the time for which the
+    /// leader relies on that promise, to allow for clock drift.
     pub(crate) promise: Duration,
     /// Unit of short waits, and the time between two heartbeats. It does not grow with long timeouts, since
     /// autopilot expects a contact every 200 ms whatever they are.
     pub(crate) step: Duration,
-    /// Time without a leader after which even a server that is marked as reluctant to lead campaigns. By then, Go servers have had time
-    /// for two elections.
+    /// Time without a leader after which a server campaigns even if the application has asked it not to (`Raft::set_reluctant`). By then,
+    /// hashicorp/raft servers have had time for two elections.
     pub(crate) reluctance: Duration,
     /// Longest time that a membership change waits for a new voter's log to catch up.
     pub(crate) catch_up: Duration,

@@ -56,7 +56,7 @@ pub enum Request {
 /// Entries for a follower's log.
 #[derive(Clone, Debug, Default, PartialEq, Wire)]
 pub struct AppendEntriesRequest {
-    /// The leader.
+    /// The id and address of the leader that sends this request.
     #[wire(embed)]
     pub header: Header,
     /// The leader's term.
@@ -77,7 +77,7 @@ pub struct AppendEntriesRequest {
 /// Answer to an [`AppendEntriesRequest`].
 #[derive(Clone, Debug, Default, PartialEq, Wire)]
 pub struct AppendEntriesResponse {
-    /// The follower.
+    /// The id and address of the follower that sends this response.
     #[wire(embed)]
     pub header: Header,
     /// The follower's current term.
@@ -93,7 +93,7 @@ pub struct AppendEntriesResponse {
 /// Request for a vote or a pre-vote.
 #[derive(Clone, Debug, Default, PartialEq, Wire)]
 pub struct VoteRequest {
-    /// The candidate.
+    /// The id and address of the candidate that sends this request.
     #[wire(embed)]
     pub header: Header,
     /// The term that the candidate wants to lead.
@@ -111,7 +111,7 @@ pub struct VoteRequest {
 /// Answer to a [`VoteRequest`].
 #[derive(Clone, Debug, Default, PartialEq, Wire)]
 pub struct VoteResponse {
-    /// The voter.
+    /// The id and address of the voter that sends this response.
     #[wire(embed)]
     pub header: Header,
     /// The voter's current term. The response to a pre-vote may repeat the candidate's proposed term instead.
@@ -123,7 +123,7 @@ pub struct VoteResponse {
 /// Announcement of a snapshot, whose bytes follow.
 #[derive(Clone, Debug, Default, PartialEq, Wire)]
 pub struct InstallSnapshotRequest {
-    /// The leader.
+    /// The id and address of the leader that sends this request.
     #[wire(embed)]
     pub header: Header,
     /// Version of the snapshot's metadata: 1.
@@ -150,7 +150,7 @@ pub struct InstallSnapshotRequest {
 /// Answer to an [`InstallSnapshotRequest`].
 #[derive(Clone, Debug, Default, PartialEq, Wire)]
 pub struct InstallSnapshotResponse {
-    /// The follower.
+    /// The id and address of the follower that sends this response.
     #[wire(embed)]
     pub header: Header,
     /// The follower's current term.

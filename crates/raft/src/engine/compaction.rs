@@ -13,23 +13,24 @@ use tokio::time::timeout;
 use super::{Engine, Types};
 use crate::{node::Node, tenure::Follower};
 
-/// Has the engine compact its log, until the engine stops. Each index up to which the engine has decided to compact is
-/// sent to `compacted`.
+/// Tells openraft to compact its log after each snapshot, until openraft stops. Each index up to which openraft was told to compact is sent
+/// to `compacted`.
 pub(super) async fn run(node: Arc<Node>, engine: Engine, compacted: WatchSenderOf<Types, u64>) {
     let mut snapshots = engine.watch_snapshot_progress();
     let (mut newest, mut keeps_more) = (snapshots.get(), false);
     loop {
         let next = snapshots.wait_until(move |snapshot| *snapshot > newest);
-        // While extra entries are kept for a follower, check periodically whether it has caught up, become unreachable,
-        // or exceeded the limit.
+        // While compaction is postponed for a lagging follower, check periodically whether that follower has caught up, has become
+        // unreachable, or needs more entries than `spare_followers` keeps.
         let next = if keeps_more { timeout(node.timing.timeout, next).await.unwrap_or(Ok(newest)) } else { next.await };
         let Ok(next) = next else { return };
         newest = next;
         let usual = newest.map_or(0, |last| last.index).saturating_sub(node.trailing_logs.load(Relaxed));
         let upto = spare_followers(&node, usual);
         keeps_more = upto < usual;
-        // The engine handles calls in order, so it has processed the purge when the second call returns. Only then are
-        // the replication streams told: a stream that ended earlier would just be restarted at the same entry.
+        // openraft handles calls in order, so it has processed the purge when the second call returns. Only then do the replication streams
+        // get the purged index, which ends those that need older entries. A stream that ended earlier would just be restarted at the same
+        // entry.
         if engine.trigger().purge_log(upto).await.is_err() || engine.with_raft_state(|_| ()).await.is_err() {
             return;
         }

@@ -102,7 +102,8 @@ impl RaftLogStorage<Types> for Adapter {
 
     async fn purge(&mut self, upto: LogIdOf<Types>) -> io::Result<()> {
         let upto = position(upto);
-        // openraft purges for a leader's snapshot while earlier entries may still wait to be read and applied.
+        // When a follower installs its leader's snapshot, openraft purges the log up to that snapshot, although committed entries may still
+        // wait to be read and applied. So wait until they are applied.
         self.0.wait_for(|state| state.applied.index >= upto.index).await?;
         let operation = self.0.update(|state| {
             let operation = if state.tail.has(upto) { Operation::Purge(upto) } else { Operation::Reset(upto) };

@@ -24,7 +24,7 @@ use crate::{
 pub(crate) struct Link {
     pub(super) peer: Peer,
     pub(super) replica: Replica,
-    /// Term for which the link was made.
+    /// The term that this server was in when openraft asked for this `Link` to a peer.
     pub(super) term: u64,
     /// Last entry that the follower has acknowledged, by entries or by a snapshot.
     pub(super) acknowledged: Position,

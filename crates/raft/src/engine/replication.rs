@@ -1,13 +1,12 @@
-//! One of openraft's streams of AppendEntries requests, pipelined to a follower.
+//! Pipelines one of openraft's streams of AppendEntries requests to a follower.
 //!
-//! openraft builds a request from all new entries at the moment at which the stream is polled. So the stream is polled
-//! only when the [`Pipeline`] is ready, and the entries that come meanwhile share a request and the follower's sync.
-//! The first error or conflict ends the stream, and openraft begins another at the last entry that the follower has
-//! acknowledged.
+//! openraft builds a request from all new entries at the moment at which the stream is polled. So the stream is polled only when the
+//! [`Pipeline`] of requests in flight has room for another request, and the entries that come meanwhile share a request and the follower's
+//! sync. The first error or conflict ends the stream, and openraft begins another at the last entry that the follower has acknowledged.
 //!
-//! openraft does not compact entries that a stream still needs, so a follower that is slower than the writes would fill
-//! the leader's disk. The stream of a follower that lacks entries which [`compaction`](super::compaction) gives up
-//! therefore ends with an error, and openraft then compacts the log and sends its snapshot.
+//! openraft does not compact entries that a stream still needs, so a follower that is slower than the writes would fill the leader's disk.
+//! So if a follower still needs entries that [`compaction`](super::compaction) has decided to delete, its stream ends with an error.
+//! openraft then compacts the log and sends its snapshot.
 use std::{io, time::Duration};
 
 use futures_util::{Stream, StreamExt, stream::Fuse};
@@ -43,19 +42,20 @@ const SURPLUS_PAUSE: Duration = Duration::from_millis(2);
 /// The maximum average interval between log entries at which writes count as a flood, that is, as sustained heavy load.
 const FLOOD_INTERVAL: Duration = Duration::from_millis(1);
 
-/// Number of consecutive requests at the rate of [`FLOOD_INTERVAL`] that count as a flood of writes. A shorter burst reaches every
-/// follower without a pause.
+/// Writes count as a flood (sustained heavy load) once this many consecutive AppendEntries requests have carried at least one entry per
+/// [`FLOOD_INTERVAL`]. Only during a flood does the leader delay requests to a follower that the quorum does not need.
 const FLOOD_REQUESTS_MIN: u32 = 8;
 
 /// A request with at least this many bytes of entries is not followed by a pause for batching, which would only slow down a follower that
 /// is catching up.
 const LARGE_REQUEST_BYTES: usize = 64 << 10;
 
-/// Detector of a flood of writes, from the requests to one follower.
+/// Detects a flood of writes (sustained heavy load) by watching the rate of entries in the AppendEntries requests to one follower.
 #[derive(Default)]
 struct Flood {
     last_request: Option<Instant>,
-    /// Small requests in a row whose entries came at least every [`FLOOD_INTERVAL`].
+    /// The number of consecutive AppendEntries requests that were smaller than [`LARGE_REQUEST_BYTES`], and had at least one entry for each
+    /// [`FLOOD_INTERVAL`] since the request before.
     requests: u32,
 }
 
@@ -81,11 +81,12 @@ struct IdleProbe {
 }
 
 impl IdleProbe {
-    /// Returns true if the follower has accepted the same probe, and heartbeats have stood in for probes since then.
+    /// Returns true if this probe (an empty AppendEntries request to an idle follower) can be skipped: the follower has `accepted` an
+    /// identical one, and has answered every heartbeat since.
     ///
     /// A follower that restarts or loses entries ends its unbroken series of accepted heartbeats, and so gets the next probe. If no
-    /// heartbeat was answered in the last heartbeat interval, probes keep up the contact and the lease. One probe in each timeout checks
-    /// the connection for entries.
+    /// heartbeat was answered for 1.5 heartbeat intervals, probes are sent to renew the leader lease instead. One probe is sent in each
+    /// heartbeat timeout anyway, to test the connection that carries entries, which heartbeats do not use.
     fn is_redundant(self, accepted: Option<Self>, heartbeats: Option<HeartbeatRun>, timing: Timing) -> bool {
         let (Some(accepted), Some(heartbeats)) = (accepted, heartbeats) else { return false };
         (self.previous, self.commit) == (accepted.previous, accepted.commit)
@@ -99,10 +100,10 @@ impl IdleProbe {
 enum RequestPurpose {
     /// openraft's request with the entries up to this position.
     Entries(Position),
-    /// openraft's request without entries, which follows this position.
+    /// openraft's request without entries, which only carries the commit index. The position is the request's previous log entry.
     CommitIndex(Position),
-    /// A probe that this module sends by itself. Its success is not reported to openraft, which would mistake that for
-    /// the response to a request that it is still building.
+    /// An empty AppendEntries request to an idle follower, which openraft has not asked for. Its success is not reported to openraft, which
+    /// would mistake that for the response to a request that it is still building.
     Probe(IdleProbe),
 }
 
@@ -130,7 +131,8 @@ pub(super) struct Replication<'l, S> {
     accepted_probe: Option<IdleProbe>,
     bursts: Bursts,
     flood: Flood,
-    /// End of the [`SURPLUS_PAUSE`] before the next request.
+    /// No request is sent before this time. Under heavy load, a follower that the quorum does not need waits [`SURPLUS_PAUSE`] between
+    /// requests, so that its batches are larger.
     paused_until: Option<Instant>,
 }
 
@@ -156,7 +158,8 @@ impl<'l, S: Stream<Item = EngineRequest> + Unpin> Replication<'l, S> {
     /// nothing is in flight.
     pub(super) async fn next_outcome(&mut self) -> Option<RequestResult> {
         while !self.requests.is_done() || self.held.is_some() || !self.pipeline.is_empty() {
-            // A request that does not continue those in flight waits for their responses.
+            // A request is pipelined only if its previous entry is the last entry in flight. Otherwise it waits until every request in
+            // flight has been answered.
             let is_due = |request: &mut EngineRequest| {
                 let previous = request.prev_log_id.map(position);
                 self.commit_due.is_none() && self.pipeline.last().is_none_or(|last| Some(last) == previous)
@@ -176,8 +179,8 @@ impl<'l, S: Stream<Item = EngineRequest> + Unpin> Replication<'l, S> {
     async fn handle_next_event(&mut self) -> Option<RequestResult> {
         let now = Instant::now();
         let wants_request = !self.requests.is_done() && (self.held.is_none() || self.commit_due.is_some());
-        // After an error, openraft delays each request by its backoff until it has seen a success. A request that is
-        // polled before that success would sleep for the whole backoff, so wait for the pending response first.
+        // After an error, openraft delays each request by its backoff until it has seen a success. Taking the next request from its stream
+        // now would sleep for the whole backoff, so first wait for the response in flight, which may be that success.
         let awaits_success = self.link.is_backing_off && !self.pipeline.is_empty() && !self.has_lone_probe();
         let ready_at = self.pipeline.ready_at(now).filter(|_| wants_request && !awaits_success);
         let ready_at = ready_at.map(|at| at.max(self.paused_until.unwrap_or(at)));
@@ -203,7 +206,8 @@ impl<'l, S: Stream<Item = EngineRequest> + Unpin> Replication<'l, S> {
         Some(Err(replica.abandon(peer, &mut self.pipeline, *term, error)))
     }
 
-    /// Stores the stream's next request, to be sent soon. `None` means that no further request has come in time.
+    /// Stores the next AppendEntries request from openraft, to be sent soon. `request` is `None` if openraft's stream has ended, or if a
+    /// stored request with only a commit index has waited [`COMMIT_DELAY`] for entries in vain.
     fn hold(&mut self, request: Option<EngineRequest>) {
         let (has_waited, has_paused) = (self.commit_due.take().is_some(), self.paused_until.take().is_some());
         let Some(request) = request else { return self.bursts.record_end() };
@@ -215,12 +219,12 @@ impl<'l, S: Stream<Item = EngineRequest> + Unpin> Replication<'l, S> {
 
     async fn send(&mut self, request: EngineRequest) -> Option<RequestResult> {
         let AppendEntriesRequest { vote, prev_log_id, entries, leader_commit } = request;
-        // openraft sends this while a peer waits for a snapshot. A request without a previous entry cannot conflict,
-        // and openraft panics if it is told that it does.
+        // openraft sends requests without a previous entry while a peer waits for a snapshot. Such a request cannot conflict, and openraft
+        // panics if it is told that it does.
         let Some(previous) = prev_log_id else { return Some(Ok(Ok(None))) };
-        // During a snapshot transfer, openraft also sends each new commit index, with the follower's last acknowledged
-        // entry as the previous one. That entry is compacted. openraft would interpret a conflict as the loss of the
-        // follower's log, and restart the transfer.
+        // During a snapshot transfer, openraft also sends each new commit index, with the follower's last acknowledged entry as the
+        // previous one. This leader has already compacted that entry away, so report success without sending anything. openraft would
+        // interpret a log mismatch as the loss of the follower's log, and restart the transfer.
         if entries.is_empty() && previous.index < self.link.peer.node.state().tail.start().index {
             return Some(Ok(Ok(Some(previous))));
         }
@@ -268,7 +272,8 @@ impl<'l, S: Stream<Item = EngineRequest> + Unpin> Replication<'l, S> {
                 return self.deliver(last);
             }
             Ok(RequestPurpose::Probe(probe)) => self.accepted_probe = Some(probe),
-            // The next probe finds out what the follower has.
+            // The failed request was only a periodic empty AppendEntries, which openraft does not know of. The next one checks the
+            // follower's log again.
             Err(_) if is_lone_probe => {}
             Err(error) => return Some(Err(error)),
         }
@@ -299,7 +304,8 @@ impl<'l, S: Stream<Item = EngineRequest> + Unpin> Replication<'l, S> {
         lost.map(|lost| Ok(Err(conflict(log_id(lost)))))
     }
 
-    /// Sends an empty request, as heartbeats carry no commit index. Returns the acknowledged entry if it is lost.
+    /// Sends an idle follower an empty AppendEntries request, as heartbeats carry no commit index. If the follower turns out to have lost
+    /// the last entry that it had acknowledged, returns that entry's position.
     async fn send_probe(&mut self) -> Option<Position> {
         let Link { peer, replica, term, acknowledged, .. } = &mut *self.link;
         let (probe, heartbeats) = {

@@ -17,7 +17,7 @@ use crate::{Configuration, Entry, Output, Position};
 pub(crate) type Id = Arc<str>;
 pub(crate) type EngineVote = VoteOf<Types>;
 
-/// Types that the engine runs with.
+/// The type configuration with which this crate instantiates openraft.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Types;
 
@@ -78,7 +78,7 @@ impl RaftPayload for Payload {
         data
     }
 
-    /// Leaves the payload unchanged, because it was encoded from the same configuration.
+    /// Leaves the payload unchanged. This crate has already encoded the new membership into the entry that it passed to openraft.
     fn with_membership(self, _: Membership<Id, EmptyNode>) -> Self {
         self
     }

@@ -1,7 +1,7 @@
 //! Applies entries and snapshots to the state machine, which must only ever see committed states, in order.
 //!
-//! The snapshot of a restore is sent like any other snapshot, but it is committed only when an entry after it is. So
-//! the content of a received snapshot is held back until the leader has shown that it is committed, and the server
+//! When an operator restores a backup, the leader sends it to followers as an ordinary snapshot, but that snapshot is committed only when
+//! an entry after it is. So the content of a received snapshot is held back until the leader has shown that it is committed, and the server
 //! counts as behind its leader meanwhile.
 use std::{
     any::Any,
@@ -27,9 +27,9 @@ impl Node {
     /// Applies committed entries, and calls `respond` on the same thread with their outputs. An error or a panic of the state machine
     /// stops the server.
     ///
-    /// Entries that the state machine reports as cheap to apply, and that are at the end of the log are applied on Raft's thread, which
-    /// has nothing else to do then. All others are applied where the state machine schedules them, in parallel with the sync of the next
-    /// entries.
+    /// Entries at the end of the log that the state machine reports as cheap are applied on the thread of the Raft runtime, which has
+    /// nothing else to do then. All others go to `StateMachine::schedule`, which may apply them on another thread while the next entries
+    /// are synced.
     pub(crate) async fn apply(
         self: &Arc<Self>,
         entries: Vec<Entry>,
@@ -73,7 +73,8 @@ impl Node {
             return Err(Error::Shutdown.into());
         }
         self.release(held);
-        // After a rollback the leader sends entries again that the state machine has.
+        // A server that has discarded its log together with an uncommitted snapshot gets the log again from the leader. Skip the entries
+        // that the state machine has applied already.
         let visible = self.state().visible;
         let (repeated, new) = entries.split_at(entries.partition_point(|entry| entry.index <= visible.index));
         let known = [Entry::COMMAND, Entry::NOOP, Entry::BARRIER, Entry::CONFIGURATION];
@@ -104,8 +105,8 @@ impl Node {
         Ok(outputs)
     }
 
-    /// Makes the log continue after a snapshot that is on disk. The snapshot's content is held back until it is known
-    /// to be committed.
+    /// Records a snapshot that is on disk as the last applied position. The state machine does not get the snapshot's content until the
+    /// snapshot is known to be committed.
     pub(crate) async fn install(&self, meta: SnapshotMeta, image: Arc<dyn Image>) {
         let mut held = self.applying.lock().await;
         let is_new = meta.last.index > self.state().visible.index;
@@ -114,10 +115,11 @@ impl Node {
         self.free(former);
     }
 
-    /// Loads the snapshot that was withheld as possibly uncommitted into the state machine, if it ends at or before the committed
-    /// `index`.
+    /// Loads the last installed snapshot into the state machine if it is still waiting to be known as committed, and ends at or before the
+    /// commit index `index`.
     pub(super) async fn release_up_to(&self, index: u64) {
-        // Checked before taking the lock, so that a follower's appends do not wait for entries that are being applied.
+        // Check whether a snapshot is waiting to be loaded before taking the `applying` lock, so that a follower's appends do not wait for
+        // entries that are being applied.
         let is_due =
             || matches!(&*self.state(), state if (state.visible.index + 1..=index).contains(&state.applied.index));
         if is_due() {
@@ -135,9 +137,10 @@ impl Node {
         }
     }
 
-    /// Forgets the log and the snapshot, for a rollback. At startup the state machine was loaded from a snapshot that
-    /// may be the uncommitted one. So it is emptied too, unless the server has caught up since. Before that, nobody
-    /// reads it.
+    /// Forgets the log and the newest snapshot, because that snapshot has turned out to be uncommitted.
+    ///
+    /// The state machine may have been loaded from that snapshot at startup. So it is emptied too, unless the server has learnt the
+    /// cluster's commit index since it started. Until the server has learnt it, no client reads the state machine.
     pub(super) async fn forget(&self) {
         let mut held = self.applying.lock().await;
         self.update(State::roll_back);
@@ -154,7 +157,7 @@ impl Node {
         self.free(Some(old));
     }
 
-    /// Frees a state on another thread: dropping a large state would delay the heartbeats.
+    /// Drops a copy of the state machine's data on another thread, because freeing a large one would delay the heartbeats.
     fn free(&self, image: Option<Arc<dyn Image>>) {
         if image.is_some() {
             self.disk.offload(Box::new(move || drop(image)));

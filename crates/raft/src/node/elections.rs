@@ -70,7 +70,7 @@ impl Node {
             self.start_heartbeats();
             match self.update(|state| self.due(state)) {
                 TimerAction::Nothing { until } => {
-                    // Wait until the deadline, or until the view changes.
+                    // Wait until the deadline, or until the role, the leader or the configuration changes.
                     let _ = timeout_at(until, self.timer.notified()).await;
                     if until.elapsed() > self.timing.heartbeat {
                         // The timer fired late, so this process was suspended or starved. Read the messages that
@@ -102,7 +102,8 @@ impl Node {
         }
     }
 
-    /// Decides what the timer does next, and updates the metrics that are sampled with it.
+    /// Decides whether the election timer campaigns, steps down, transfers leadership or sleeps. It also samples the metrics for the last
+    /// index, the applied index and the leader's last contact with a quorum.
     fn due(&self, state: &mut State) -> TimerAction {
         self.metrics.last_index.set(state.tail.last().index as f64);
         self.metrics.applied_index.set(state.applied.index as f64);
@@ -115,8 +116,8 @@ impl Node {
             } else if !state.is_eligible() || state.disk_error.is_some() && state.configuration().voters().count() > 2 {
                 TimerAction::HandOver(term)
             } else if tenure.followers.is_empty() && state.is_alone() {
-                // A leader without followers cannot lose its quorum, so it may sleep longer. Adding a server changes the view, which
-                // wakes the timer.
+                // A leader without followers cannot lose its quorum, so it may sleep longer. Adding a server wakes the election timer
+                // early.
                 TimerAction::Nothing { until: now + timing.heartbeat.max(LONE_LEADER_PAUSE) }
             } else {
                 TimerAction::Nothing { until: now + timing.heartbeat }
@@ -207,9 +208,9 @@ impl Node {
         while granted < configuration.quorum() {
             match timeout_at(deadline, answers.next()).await {
                 Ok(Some(Ok(true))) => granted += 1,
-                // This voter may deny only because it heard from the leader a moment later than this server did.
-                // Shorten the round so that it is asked again soon, rather than wait a whole timeout for an
-                // unresponsive voter.
+                // This voter may have denied the pre-vote only because it heard from the leader a moment later than this server did. End
+                // this pre-vote early so that the voter is asked again soon, rather than wait a whole timeout for another, unresponsive
+                // voter.
                 Ok(Some(Ok(false))) => deadline = deadline.min(Instant::now() + self.timing.timeout / 4),
                 Ok(Some(Err(error))) => tracing::debug!(%error, "no response to a pre-vote"),
                 Ok(None) | Err(_) => return false,
@@ -248,13 +249,14 @@ impl Node {
             engine.with_raft_state(|state| state.vote_ref().clone()).await.map_err(|_| Error::Shutdown)?;
         loop {
             let mut request = VoteRequest::new(EngineVote::new(term, candidate.into()), Some(log_id(last)));
-            // A request that names openraft's current vote skips its lease check. The caller has checked this crate's lease.
+            // openraft refuses votes while it believes that a leader is alive, unless the request claims a leadership transfer from that
+            // leader. Claim one, because the caller has made that check by this crate's own rules.
             request.leadership_transfer_from = Some(current.clone());
             let response = engine.vote(request).await.map_err(|_| Error::Shutdown)?;
             if response.vote_granted || response.vote == current {
                 return Ok(response.vote_granted);
             }
-            // This server has won its own election meanwhile.
+            // openraft's vote has changed since it was read, because this server has won its own election. Retry with the new vote.
             current = response.vote;
         }
     }
@@ -264,8 +266,8 @@ impl Node {
     /// openraft cannot enter a term without voting in it, so `told_by` is recorded as the candidate, being the most
     /// likely to campaign. That grants it nothing yet: it still has to request the vote, and its log is compared then.
     ///
-    /// A follower that has a leader ignores the term, which can only be in a late response. Entering it would make the
-    /// follower forget the lease that it has granted.
+    /// A follower that has a leader ignores the term, which can only be in a late response. Entering it would make the follower forget its
+    /// promise not to vote against that leader for a while.
     pub(super) async fn adopt_term(&self, term: u64, told_by: &str) {
         let _ballot = self.ballot.lock().await;
         if matches!(&*self.state(), state if state.vote.term < term && state.leader.is_none()) {

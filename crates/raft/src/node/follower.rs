@@ -76,7 +76,8 @@ impl Node {
 
     /// Accepts the sender as the leader of `term`. Returns false if this server is in a later term.
     ///
-    /// The response grants a lease. So it waits for the `ballot` lock, whose holder may be casting a vote for another server.
+    /// A successful response promises the leader not to vote for another server for a while (the leader lease). So this takes the `ballot`
+    /// lock, whose holder may be casting such a vote right now.
     async fn follow(&self, term: u64, leader: &Header) -> io::Result<bool> {
         let hear = || self.update(|state| state.heard(term, leader));
         if self.ballot.try_lock().is_ok_and(|_ballot| hear()) {
@@ -132,8 +133,8 @@ impl Node {
         self.check_history(&request)?;
         let (began, previous, is_empty) = (Instant::now(), request.previous(), request.entries.is_empty());
         let commit = self.state().commit_of(&request);
-        // Decide whether the request carries the cluster's real commit index, which tells this server that it has
-        // caught up. A commit index that equals the last entry may have been capped to it. And a new leader's commit
+        // Decide whether the request carries the cluster's real commit index, which tells this server that it has caught up. Leaders cap
+        // the commit index at the last entry of the request, so if the two are equal, the real one may be higher. And a new leader's commit
         // index is only current once it refers to an entry of that leader's term.
         let is_whole = request.leader_commit_index < request.covered().index + u64::from(is_empty);
         let whole = commit.filter(|commit| is_whole && commit.term == request.term);
@@ -144,8 +145,8 @@ impl Node {
             self.append(request.term, &request.header.id, Some(previous), request.entries, commit).await?
         };
         self.state().acknowledged = (outcome == StoreOutcome::Success).then_some((request.term, covered));
-        // Raft's commit rule (section 5.4.2 of the paper) holds for snapshots too: a held-back snapshot is committed
-        // only through an entry of the leader's own term.
+        // Raft's commit rule (section 5.4.2 of the paper) holds for snapshots too: a received snapshot goes into the state machine only
+        // once the commit index refers to an entry of the leader's own term.
         if let Some(commit) = commit.filter(|commit| outcome == StoreOutcome::Success && commit.term == request.term) {
             self.release_up_to(commit.index).await;
         }
@@ -168,8 +169,8 @@ impl Node {
         is_contradicted.then_some(state.committed)
     }
 
-    /// Refuses a leader whose log lacks entries that this server considers committed. openraft would assume that the
-    /// two logs match up to there.
+    /// Refuses a leader whose log lacks entries that this server considers committed. openraft would assume that the two logs match up to
+    /// this server's commit index, without comparing them.
     fn check_history(&self, request: &AppendEntriesRequest) -> io::Result<()> {
         let Some(committed) = self.contradicted(request) else { return Ok(()) };
         let mut state = self.state();
@@ -247,8 +248,10 @@ impl Node {
         VoteResponse { header: self.header.clone(), term, granted }
     }
 
-    /// Starts an election that does not wait for the lease. The sender has given up its lease for `term` only, so a request that
-    /// arrives after the sender was elected again is refused. `term` is 0 if the sender states none.
+    /// Handles a leader's `TimeoutNow` (leadership transfer): starts an election without waiting for the leader lease to expire.
+    ///
+    /// The leader `from` has given up its lease for `term` only, so a request that arrives after it was elected again is refused. `term` is
+    /// 0 if the request states none.
     async fn on_timeout_now(&self, from: &Header, term: u64) -> Result<(), Error> {
         self.check_disk()?;
         let _ballot = self.ballot.lock().await;

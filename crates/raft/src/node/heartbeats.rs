@@ -1,10 +1,10 @@
 //! A leader's heartbeats. Each follower gets them on a connection of their own, so that they are not delayed by entries
 //! or by the follower's disk.
 //!
-//! Heartbeats go out at every step, also while earlier ones are in flight. If the leader waited for each response, a
-//! distant follower would hear from it once in a round trip, and autopilot would take that follower for unhealthy. The
-//! lease, which counts from the time at which a heartbeat was sent, would lapse too. Both Consul and proconsul respond
-//! to the requests of a connection in order.
+//! Heartbeats go out at a fixed interval, also while earlier ones are in flight. If the leader waited for each response, a distant follower
+//! would hear from it once in a round trip, and autopilot would take that follower for unhealthy. The leader lease (the time in which the
+//! leader may serve reads), which counts from the time at which a heartbeat was sent, would lapse too. Both Consul and proconsul respond to
+//! the requests of a connection in order.
 use std::{collections::VecDeque, convert::Infallible, io, sync::Arc};
 
 use tokio::{
@@ -44,8 +44,8 @@ impl Node {
         }
     }
 
-    /// Continues or ends a follower's [`HeartbeatRun`]. `last_log` is the index of the follower's last entry, or `None`
-    /// if it has rejected the heartbeat.
+    /// Tracks since when the follower `id` has accepted every heartbeat without losing acknowledged entries, and its round-trip time.
+    /// `last_log` is the index of the follower's last entry, or `None` if it has rejected the heartbeat.
     fn record_heartbeat(&self, term: u64, id: &str, stamp: Stamp, last_log: Option<u64>) {
         let mut state = self.state();
         let now = state.now;

@@ -66,8 +66,8 @@ impl Node {
         self.serving_term().await?;
         self.successor(to.as_deref())?;
         let pause = self.pause().await?;
-        // The first choice only checked that a transfer is possible. Choose again, now that the log has stopped
-        // growing.
+        // The `successor` call above only checked that some voter can take over leadership. Choose the voter again, now that the log has
+        // stopped growing.
         let (term, to) = (pause.term, self.successor(to.as_deref())?);
         tracing::info!(to, "handing leadership over");
         let handed = async {

@@ -41,8 +41,8 @@ type Done = Box<dyn FnOnce() + Send>;
 
 /// The queue of the task that writes the log, and a reader of the same log.
 pub(super) struct LogIo {
-    /// The pending writes with their completion callbacks. The queue is bounded by its senders: the engine awaits votes and truncations,
-    /// and entries are refused while too many wait.
+    /// The pending writes with their completion callbacks. The queue is bounded by its senders: openraft awaits votes and truncations, and
+    /// entries are refused while too many wait.
     queue: Mutex<VecDeque<(Operation, Vec<Done>)>>,
     queued: Notify,
     reader: LogReader,
@@ -72,7 +72,7 @@ impl Operation {
 }
 
 impl Node {
-    /// Queues an operation. `done` is called when it is durable.
+    /// Queues a write to the log or the vote for the log's writer task. `done` is called when the write is durable.
     pub(crate) fn enqueue(&self, operation: Operation, done: impl FnOnce() + Send + 'static) {
         let mut queue = self.log.queue.lock();
         match (queue.back_mut(), operation) {

@@ -43,7 +43,8 @@ impl Node {
         let non_voter = Server { voter: false, ..server.clone() };
         let adds_non_voter = context.configuration.server(&server.id) != Some(&non_voter);
         self.commit_change(&context, &Change::Add(non_voter)).await?;
-        // Other changes and transfers go ahead during the wait. One of them may be the removal of this very server.
+        // Release the lock, so that other membership changes and leadership transfers can go ahead while the new server catches up. One of
+        // them may remove that very server.
         drop(administration);
         match self.promote(server, &context).await {
             // `NotLeader` would promise that nothing was appended.

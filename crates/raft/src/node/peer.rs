@@ -82,7 +82,7 @@ impl Peer {
         Ok(Connection::new(connected.await??))
     }
 
-    /// Keeps a connection on which no request is in flight.
+    /// Stores an idle connection, so that the next request to this peer reuses it.
     pub(super) fn return_connection(&mut self, connection: Connection) {
         *self.connection.get_mut() = Some(connection);
     }
@@ -103,9 +103,11 @@ impl Peer {
         Ok(response)
     }
 
-    /// Checks the sender of an answer to a request of `term`, and enters the term in the response if that is higher.
+    /// Checks a response to a request that was sent in `term`. Fails if another server than this peer sent it, or if `its_term` is higher.
+    /// In the second case this server moves to that term, unless it follows a leader.
     pub(super) async fn check(&mut self, term: u64, from: &Header, its_term: u64) -> io::Result<()> {
-        // Another server at the same address must not be counted in this one's place. Go leaves some headers empty.
+        // A different server that has taken over the peer's address must not count as the peer in a quorum. An empty id is accepted,
+        // because hashicorp/raft omits it in some responses.
         if !from.id.is_empty() && from.id != self.id || its_term > COUNTER_MAX {
             *self.connection.get_mut() = None;
             return Err(invalid(format!("{} answers as server {:?} in term {its_term}", self.address, from.id)));
@@ -132,8 +134,8 @@ impl Peer {
         self.record_response(term, stamp, previous, count, response).await
     }
 
-    /// Sends a follower the uncapped commit index, which may be beyond its `last` entry. The caller must know that the
-    /// follower has no entry after that one, because a Go follower would commit it.
+    /// Sends a follower this leader's real commit index, even if it is beyond the follower's `last` entry. The caller must know that the
+    /// follower has no entry after `last`, because a hashicorp/raft follower would commit it.
     pub(super) async fn send_commit_index(&mut self, term: u64, last: Position) -> io::Result<Appended> {
         let (stamp, mut request) = self.append_request(term, last, Vec::new(), 0)?;
         if let Request::AppendEntries(request) = &mut request {
@@ -166,9 +168,9 @@ impl Peer {
             leader: self.node.header.addr.clone(),
             prev_log_entry: previous.index,
             prev_log_term: previous.term,
-            // A Go follower commits its own log up to this index, even entries that differ from the leader's. So the
-            // index is capped at the end of this request. An empty request carries either the uncapped index or none,
-            // so that a follower can tell from it that it has caught up.
+            // A hashicorp/raft follower commits its own log up to this index, even entries that differ from the leader's. So the index is
+            // capped at the end of this request. An empty request carries 0 instead of a capped index, so a follower can trust any other
+            // value in it as the cluster's real commit index.
             leader_commit_index: if entries.is_empty() && commit > covered { 0 } else { commit.min(covered) },
             entries,
         };
@@ -258,8 +260,8 @@ impl Peer {
         Ok(response.granted)
     }
 
-    /// Asks the server to start an election at once, as the leader of `term`. That leader gives up its lease first, unless the server
-    /// cannot even be dialled.
+    /// Sends `TimeoutNow`, by which this server, the leader of `term`, asks the peer to start an election at once. Once the peer is
+    /// connected, this server stops answering reads without a quorum's confirmation, because the peer may win at any time.
     pub(super) async fn timeout_now(&mut self, term: u64) -> io::Result<()> {
         let connection = self.take_connection().await?;
         self.return_connection(connection);

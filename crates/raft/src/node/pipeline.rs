@@ -19,8 +19,8 @@ use crate::{
     tenure::Stamp,
 };
 
-/// The maximum number of requests in flight to one follower. It allows for the largest window of batches, each followed by a request with
-/// only a commit index.
+/// The maximum number of requests in flight to one follower. Pacing allows up to 64 requests with entries, and each may be followed by a
+/// request with only a commit index.
 const REQUESTS_IN_FLIGHT_MAX: usize = 128;
 
 /// Bytes of entries in flight to one follower at which no further request is sent. The last request may exceed them.
@@ -100,11 +100,11 @@ impl<T> Pipeline<T> {
         self.in_flight.back().map(|request| request.last)
     }
 
-    /// Returns the earliest time at which the next request may be sent, or `None` if it must wait for the connection's
-    /// next [`activity`](Self::activity).
+    /// Returns the earliest time at which the next request may be sent, or `None` if a write must finish or a response must arrive first
+    /// (see [`activity`](Self::activity)).
     ///
-    /// The pace delays a batch so that more entries can join it. It does not apply after a batch that was full, nor
-    /// after requests without entries.
+    /// Requests with entries (batches) keep a minimum interval, so that more entries can join each. That interval does not apply after a
+    /// batch that was full, nor after requests without entries.
     pub(crate) fn ready_at(&self, now: Instant) -> Option<Instant> {
         if self.is_writing() || self.in_flight.len() >= REQUESTS_IN_FLIGHT_MAX || self.bytes >= BYTES_IN_FLIGHT_MAX {
             return None;

@@ -1,4 +1,4 @@
-//! The queue of proposed entries, between their proposers and the engine.
+//! Queues the entries that callers propose to the leader, and hands them to openraft in order.
 use std::sync::{Arc, OnceLock};
 
 use openraft::{errors::ClientWriteError, raft::ClientWriteResult};
@@ -20,7 +20,7 @@ use crate::{
 /// entries.
 pub const ENTRY_BYTES_MAX: usize = 32 << 20;
 
-/// An entry that waits for the engine.
+/// A proposed entry that is queued to be handed to openraft.
 pub(super) struct Proposal {
     /// Term that this server led when it took the proposal.
     term: u64,
@@ -31,13 +31,15 @@ pub(super) struct Proposal {
     early: Option<EarlyProposal>,
 }
 
-/// Decides whether a proposal to a newly elected leader is appended. The proposer and the queue each have a clone.
+/// Holds a proposal back until the newly elected leader has applied an entry of its own term, and rejects it if leadership is lost first.
+///
+/// The proposing caller and the task that appends proposals each have a clone.
 #[derive(Clone)]
 struct EarlyProposal {
     established: Latch,
     lost: Latch,
-    /// The decision whether to append the proposal, stored so that proposer and queue agree. A full disk sets `lost` too, and the leader
-    /// may still become ready for proposals after that.
+    /// Whether the proposal is appended. It is decided once, so that the proposing caller and the appending task see the same answer:
+    /// `established` can still be set after `lost`, which a full disk sets without ending the leadership.
     is_released: Arc<OnceLock<bool>>,
 }
 
@@ -54,7 +56,7 @@ impl EarlyProposal {
     }
 }
 
-/// A proposer's record of its queued proposal.
+/// What the caller of `propose` keeps while it waits: when its entry was queued, and the signals that tell it that the entry has failed.
 struct Receipt {
     queued_at: Instant,
     lost: Latch,
@@ -123,8 +125,8 @@ impl Node {
     }
 }
 
-/// Hands proposals to the engine in their order. The engine checks role and term in the step in which it appends, so that a deposed
-/// leader appends nothing under a later term.
+/// Hands proposals to openraft in their order. openraft checks role and term atomically with the append, so that a deposed leader appends
+/// nothing under a later term.
 pub(super) async fn run(node: Arc<Node>, mut proposals: mpsc::Receiver<Proposal>) {
     while let Some(first) = proposals.recv().await {
         let term = first.term;
@@ -137,7 +139,7 @@ pub(super) async fn run(node: Arc<Node>, mut proposals: mpsc::Receiver<Proposal>
             {
                 continue;
             }
-            // Without an engine the responder is dropped, which fails the proposal.
+            // If openraft is not running, the proposal's result channel is dropped, so its proposer gets an error.
             if let Ok(engine) = &engine {
                 let _ = engine.write(Payload(entry)).with_leader(term).responder(responder).await;
             }

@@ -31,7 +31,7 @@ pub(super) enum CommonEntry {
     },
 }
 
-/// Result of handing a request to a [`Replica`].
+/// What became of an AppendEntries request that [`Replica::send`] was asked to send to a follower.
 pub(crate) enum Sent {
     InFlight,
     /// The follower is known to have all entries of the request already.
@@ -56,8 +56,8 @@ impl Replica {
         self.try_send(peer, pipeline, append, tag).await.map_err(|error| self.abandon(peer, pipeline, term, error))
     }
 
-    /// Reads the response whose first bytes have arrived, and returns the tag of the request that it accepts. A
-    /// rejection is an error.
+    /// Reads the follower's response to the oldest request in flight, once its first bytes have arrived. Returns the `tag` that the caller
+    /// gave that request in `send`. A rejection is an error.
     pub(crate) async fn receive<T>(&mut self, peer: &mut Peer, pipeline: &mut Pipeline<T>, term: u64) -> io::Result<T> {
         let error = match pipeline.pop(peer).await {
             Ok((request, Appended::Matched)) => {
@@ -76,8 +76,8 @@ impl Replica {
         Err(self.abandon(peer, pipeline, term, error))
     }
 
-    /// Gives up all requests in flight, and closes their connection. The search begins anew, because the follower may
-    /// have stored any number of them, or may have restarted.
+    /// Gives up all requests in flight, and closes their connection. The next request first searches again for the last entry that both
+    /// logs share, because the follower may have stored any number of them, or may have restarted.
     pub(crate) fn abandon<T>(
         &mut self,
         peer: &Peer,
@@ -108,8 +108,7 @@ impl Replica {
                 },
             };
             if matched.index < append.previous.index {
-                // The follower may have installed a snapshot since the search, so ask whether it has the previous
-                // entry.
+                // The follower may have installed a snapshot since `matched` was determined, so ask whether it has the previous entry.
                 match peer.append(append.term, append.previous, Vec::new(), 0).await? {
                     Appended::Matched => {}
                     Appended::Lacking { .. } => return Ok(Sent::LacksPrevious),
@@ -141,8 +140,8 @@ pub(super) async fn search(peer: &mut Peer, term: u64) -> io::Result<CommonEntry
                 show_evidence(peer, term, last_index.saturating_add(1)).await?;
                 has_shown_evidence = true;
             }
-            // No entry has convinced the follower that this leader is of its cluster. The configuration in a snapshot
-            // still may.
+            // The follower still takes this leader for another cluster's, as none of the entries sent proved otherwise. Send it a snapshot,
+            // whose configuration may list a voter that the follower knows.
             Appended::Unrecognized { .. } if peer.node.state().tail.start().index > 0 => {
                 return Ok(CommonEntry::Compacted { last_index: 0 });
             }

@@ -13,7 +13,8 @@ use crate::{
 };
 
 impl Node {
-    /// Rolls back the snapshot at `abandoned`, which the leader of `term` contradicts. Does nothing if either is outdated.
+    /// Discards this server's log and its snapshot that ends at `abandoned`, because the log of the leader of `term` shows that the
+    /// snapshot was never committed. Does nothing if this server's term or commit position has changed meanwhile.
     pub(super) async fn roll_back(self: Arc<Self>, abandoned: Position, term: u64) -> Result<(), Error> {
         let _locks = (self.storing.lock().await, self.saving.lock().await, self.ballot.lock().await);
         let floor = match &*self.state() {
@@ -36,8 +37,8 @@ impl Node {
         self.start_over().await.map_err(|error| Error::Disk(self.fail(error).to_string()))
     }
 
-    /// Starts a new engine on an empty log, because openraft cannot undo the installation of a snapshot. After a crash
-    /// at any step, the next start finds the snapshot again or none, and both are safe.
+    /// Restarts openraft on an empty log, because openraft cannot undo the installation of a snapshot. After a crash at any step, the next
+    /// start finds the snapshot again or none, and both are safe.
     async fn start_over(self: &Arc<Self>) -> io::Result<()> {
         self.end_engine().await;
         self.forget().await;

@@ -69,7 +69,8 @@ impl Drop for Transfer {
 impl Peer {
     /// Brings the follower's state up to a snapshot's, as the leader of `term`.
     pub(crate) async fn send_snapshot(&mut self, term: u64, meta: SnapshotMeta) -> io::Result<()> {
-        // Begun before the search, because the log may be compacted again before a returning follower responds.
+        // From here on, compaction keeps the entries after this snapshot. That must start before `search` asks the follower for its log,
+        // because the log may be compacted again before a follower that was down responds.
         let _transfer = Transfer::begin(self, term, meta.last.index);
         // A Go follower would install even a snapshot that is older than its state, and lose its later entries. So
         // first find out what the follower has.
@@ -80,7 +81,8 @@ impl Peer {
         };
         let node = Arc::clone(&self.node);
         if meta.last.index < its_last {
-            // A new leader may have applied less than its follower. The wait is bounded, as the quorum may need that follower.
+            // A new leader may have applied less than its follower, so wait until it has applied an entry of its own term. The wait is
+            // bounded, because committing that entry may need this very follower.
             let _ = timeout(node.timing.timeout * 2, node.wait_for(|state| state.applied.term >= term)).await;
         }
         if meta.last.index < its_last.min(node.state().applied.index) {
@@ -100,8 +102,8 @@ impl Peer {
         }
         let (last, sent) = (meta.last, self.stream_snapshot(term, meta).await);
         sent.inspect_err(|error| tracing::warn!(id = self.id, %error, "a snapshot did not arrive"))?;
-        // A follower holds a snapshot back until it learns that the snapshot is committed. One that is slower than the writes
-        // gets only further snapshots, and would never answer a stale read.
+        // Send the commit index now, because a follower does not load a snapshot into its state machine until it knows it to be committed.
+        // A follower that is too slow to get anything but snapshots would otherwise never learn that, and never serve stale reads.
         if is_whole_log && its_last < last.index {
             // A failure does no harm, because later entries carry the commit index too.
             let _ = self.send_commit_index(term, last).await;
@@ -152,11 +154,11 @@ impl Peer {
         Ok(())
     }
 
-    /// Waits for a step of a transfer of which `sent` bytes are written.
+    /// Awaits `step`, which is one socket write of a snapshot transfer or the final response. `sent` bytes have been written before it.
     ///
-    /// Normally the step times out after `limit`. But the sender cannot see how the bytes in its kernel's buffer move:
-    /// Linux takes further bytes only when a third of the buffer is free, and the response comes only when all have
-    /// arrived. On a thin link that takes minutes. So those bytes get their time too, for as long as the follower
+    /// Normally the step times out after `limit`. But the sender cannot see how the bytes in its kernel's buffer move: Linux takes further
+    /// bytes only when a third of the buffer is free, and the response comes only when all have arrived. On a thin link that takes minutes.
+    /// So the timeout is extended by the time that the buffered bytes take on the slowest supported link, for as long as the follower
     /// answers every heartbeat.
     async fn unless_stalled<T>(
         &self,
@@ -169,7 +171,8 @@ impl Peer {
         let end = began + limit.max(STALL_MAX) + slowest_transfer(sent.min(BUFFERED_BYTES_MAX));
         let has_answered_throughout = || {
             let since = self.node.state().follower(term, &self.id).and_then(|follower| follower.reachable_since);
-            // A follower that has just returned may get its snapshot before its first heartbeat.
+            // The follower must have answered every heartbeat since `began`. Allow it one request timeout more, because a follower that has
+            // just come back up may get the snapshot before its first heartbeat.
             since.is_some_and(|since| since <= began + self.patience(0))
         };
         loop {
@@ -182,7 +185,8 @@ impl Peer {
 }
 
 impl Node {
-    /// Reads from a snapshot's file. If that fails, a new snapshot is written for the next try.
+    /// Runs `read` on a snapshot's file. If the file is unreadable, takes a fresh snapshot of the state machine before returning the error,
+    /// so that the next transfer has a good file.
     async fn read_or_replace<T: Send + 'static>(
         &self,
         read: impl FnOnce() -> io::Result<T> + Send + 'static,
@@ -249,9 +253,9 @@ impl Node {
         if self.store(probe.clone()).await? != StoreOutcome::Conflict {
             return offload(&*self.disk, move || drop(file)).await;
         }
-        // Entries of a later term than the snapshot's cannot be the leader's. If they stayed, a restart would mistake
-        // the snapshot for the remains of a failed restore. A request that conflicts with the first such entry
-        // truncates them.
+        // Local entries with a later term than the snapshot's last entry conflict with the leader's log. They must go first: a restart
+        // discards a snapshot if the log continues without it in a later term, as after a failed restore of a backup. An AppendEntries
+        // request that conflicts with the first such entry truncates them.
         let stale = self.state().tail.first_after_term(last.term);
         if let Some(stale) = stale {
             self.store(AppendEntriesRequest { prev_log_entry: stale.index, ..probe }).await?;
@@ -261,7 +265,7 @@ impl Node {
         let snapshot = snapshot_of(Some(meta), Some(image));
         self.engine()?.install_full_snapshot(vote, snapshot).await.map_err(io::Error::other)?;
         if self.state().applied.index < last.index {
-            // A later term began while the file was synced.
+            // openraft has ignored the snapshot, because a later term began while the snapshot's file was synced. Delete that file.
             let snapshots = self.snapshots.clone();
             offload(&*self.disk, move || snapshots.abandon(|position| position == last)).await??;
         }

@@ -1,4 +1,4 @@
-//! Takes snapshots of this server's state, and restores the cluster's state from an image.
+//! Takes snapshots of this server's state machine, and replaces the whole cluster's state when a backup is restored.
 use std::{
     io::{self, Write},
     sync::Arc,
@@ -58,8 +58,8 @@ impl Node {
             if last >= state.snapshot_position() {
                 state.snapshot = Some(meta);
             }
-            // A follower that has reached this snapshot is keeping up. Reset its count here too, because under steady
-            // writes a distant follower never has the very last committed entry.
+            // A follower that has reached this snapshot is keeping up. Reset the count of snapshots sent to it in a row here too, because
+            // under steady writes a distant follower never has the very last committed entry.
             let followers = state.tenure.iter_mut().flat_map(|tenure| tenure.followers.values_mut());
             followers.filter(|it| it.matched >= last.index).for_each(|follower| follower.snapshots_in_a_row = 0);
         });
@@ -67,7 +67,8 @@ impl Node {
         Ok(last)
     }
 
-    /// Writes an image to a temporary snapshot, which a restart ignores until [`keep`](Self::keep) has finished it.
+    /// Writes a copy of the state machine (`image`) to a temporary snapshot file. A restart ignores that file unless [`keep`](Self::keep)
+    /// has made it durable under its final name.
     pub(super) async fn write_image(
         &self,
         image: Arc<dyn Image>,
@@ -87,11 +88,11 @@ impl Node {
         offload(&*self.disk, move || file.finish()).await.flatten().map_err(not_written)
     }
 
-    /// Replaces the cluster's state. As in hashicorp/raft, the leader puts a snapshot beyond the end of its log, so
-    /// that every follower needs it.
+    /// Replaces the cluster's state by `image`. As in hashicorp/raft, the leader stores it as a snapshot with an index above its last log
+    /// entry, so that every follower has to be sent that snapshot.
     ///
-    /// openraft installs snapshots on followers only. So this server steps down, and wins the next term with the longest log. The
-    /// first entry of that term commits the snapshot; if a server without it is elected instead, it is rolled back.
+    /// openraft installs snapshots on followers only. So this server steps down, and wins the next term with the longest log. The first
+    /// entry of that term commits the snapshot; if a server without it is elected instead, the servers that have the snapshot discard it.
     pub(crate) async fn restore(self: Arc<Self>, index: u64, image: Arc<dyn Image>) -> Result<(), Error> {
         if index > COUNTER_MAX / 2 {
             return Err(Error::Refused(format!("the snapshot's index {index} is too high for a log to go on from")));
@@ -121,8 +122,9 @@ impl Node {
             let meta = match self.keep(file).await {
                 Ok(meta) => meta,
                 Err(error) => {
-                    // The snapshot may have reached the disk despite the error. A restart discards it only if the log
-                    // continues in a later term, so step down instead of appending anything else in this term.
+                    // The snapshot with the restored state may have reached the disk despite the error. A restart takes it as valid unless
+                    // the log has entries of a later term, and would lose any entry appended in this term. So step down instead of
+                    // appending more.
                     tracing::error!(%error, "the snapshot of a restore was not kept; stepping down");
                     let _ = self.cast_vote(term + 1, NOBODY, Position { term, index: COUNTER_MAX }).await;
                     return Err(Error::LeadershipLost);
@@ -137,13 +139,14 @@ impl Node {
         let won = self.wait_for(|state| state.tenure.is_some() || state.leader.is_some());
         timeout(self.timing.reluctance, won).await.ok().and_then(Result::ok).ok_or(Error::LeadershipLost)?;
         let settled = self.wait_for(|state| state.tenure.is_none() || state.applied > last).await;
-        // Under another leader the snapshot may have been rolled back.
+        // Another server may have won the election, and made this one discard the restored snapshot. So check that the log still has it.
         let is_committed = matches!(&*self.state(), state if state.applied > last && state.tail.has(last));
         if settled.is_ok() && is_committed { Ok(()) } else { Err(Error::LeadershipLost) }
     }
 }
 
-/// Reads a snapshot's file. Damage to the file is reported before whatever the state machine makes of its bytes.
+/// Parses a snapshot's file with the state machine. If the file fails its checksum, that error is returned instead of the state machine's
+/// result or parse error.
 pub(super) fn read_image(machine: &dyn StateMachine, file: SnapshotReader) -> io::Result<Arc<dyn Image>> {
     file.parse(|from| machine.read(from))
 }

@@ -68,7 +68,7 @@ struct Opened {
     recovered: Recovered,
     snapshots: Snapshots,
     floor: Floor,
-    /// The duration of the leader lease that this server may have granted before this start.
+    /// How long this server may have promised a leader, before this restart, not to vote for another server.
     lease: Duration,
     /// Configuration in `peers.json`.
     peers: Option<Configuration>,
@@ -158,7 +158,8 @@ impl Node {
             ended: Default::default(),
             metrics: Metrics::new(),
         });
-        // Without the lost servers nobody can tell which entries were committed, so a recovery keeps them all.
+        // A `peers.json` means that an operator is recovering from a lost quorum. Without the failed servers nobody can tell which entries
+        // were committed, so all are applied.
         node.replay(if peers.is_some() { last.index } else { committed }).await?;
         if let Some(peers) = peers {
             log = node.recover(log, peers).await?;
@@ -218,7 +219,8 @@ impl Node {
         self.update(|state| {
             state.set_installed(meta);
             state.tail.purge(last);
-            // The operator has given up the entries that the listed servers lack.
+            // Drop the minimum log position that this server demands of candidates. By writing `peers.json`, the operator has accepted the
+            // loss of entries that none of the remaining servers has.
             state.floor = Floor::default();
         });
         let (disk, directory) = (Arc::clone(&self.disk), self.options.directory.clone());
@@ -230,9 +232,11 @@ impl Node {
         offload(&*self.disk, finish).await?
     }
 
-    /// Stores the new lease duration after the heartbeat timeout has changed. The stored value must cover every lease
-    /// that this server has granted. So a longer lease is granted only once it is on disk, and a shorter one is stored
-    /// only once the `former` lease has expired.
+    /// Stores the new duration of the leader lease (how long this server promises its leader not to vote for another) after the heartbeat
+    /// timeout has changed.
+    ///
+    /// A restarted server waits out the stored duration, so it must be at least as long as any promise still running. So a longer lease is
+    /// granted only once it is on disk, and a shorter one is stored only once the `former` lease has expired.
     async fn change_lease(self: Arc<Self>, former: Duration) {
         let lease = self.timing.lease;
         if lease < former {
@@ -250,7 +254,7 @@ impl Node {
         self.state().granted_lease = lease;
     }
 
-    /// Starts an engine on the current log and state.
+    /// Starts an openraft instance on the current log and state.
     pub(super) async fn start_engine(self: &Arc<Self>) -> io::Result<()> {
         let ((engine, compacting), dismissed) = (engine::start(self).await?, Latch::default());
         let tasks = join(Arc::clone(self).watch_engine(engine.clone()), compacting);
@@ -259,7 +263,7 @@ impl Node {
         Ok(())
     }
 
-    /// Ends the engine, if one runs.
+    /// Shuts the openraft instance down, if one runs.
     pub(super) async fn end_engine(&self) {
         let running = self.engine.lock().take();
         if let Some((engine, dismissed)) = running {
@@ -269,7 +273,7 @@ impl Node {
         }
     }
 
-    /// Stops the server if the engine ends by itself.
+    /// Stops the server if openraft ends by itself.
     async fn watch_engine(self: Arc<Self>, engine: engine::Engine) {
         let mut changes = engine.server_metrics();
         while changes.changed().await.is_ok() {}
@@ -277,7 +281,7 @@ impl Node {
         self.stop(Some(format!("the consensus engine has stopped ({cause}); start the server again")));
     }
 
-    /// Writes the log until the server stops, then ends the engine.
+    /// Writes the log until the server stops, then shuts openraft down.
     async fn run_to_end(self: Arc<Self>, log: Log) {
         let written = AssertUnwindSafe(self.run_writer(log)).catch_unwind().await;
         self.stop(written.unwrap_or_else(|_| Err(io::Error::other(PANICKED))).err().map(|error| error.to_string()));

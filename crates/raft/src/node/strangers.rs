@@ -28,14 +28,16 @@ impl Node {
         state.trusts(&sender.id) || state.vote.term == term && state.vote.candidate == sender.id
     }
 
-    /// True if one of the entries that an unrecognized leader has sent proves that it belongs to this cluster.
+    /// True if `entries`, sent by a leader that this server does not know as a voter, show that the leader belongs to this cluster: they
+    /// hold a configuration that shares a voter with this server's, or an entry identical to one in the local log.
     pub(super) async fn has_evidence(&self, entries: &[Entry]) -> io::Result<bool> {
         let candidate = {
             let state = self.state();
             if entries.iter().filter_map(Entry::configuration).any(|theirs| state.shares_voter(&theirs)) {
                 return Ok(true);
             }
-            // A cluster's bootstrap configuration has no timestamp to compare, so it is judged by its voters alone.
+            // Look for an entry to compare with the local one, timestamp included. Skip index 1: the bootstrap configuration has no
+            // timestamp, so only the check of its voters above applies to it.
             entries
                 .iter()
                 .find(|entry| entry.index > state.tail.start().index.max(1) && state.tail.has(entry.position()))
@@ -44,13 +46,14 @@ impl Node {
         Ok(self.read_batch(theirs.index..theirs.index + 1).await?.first() == Some(theirs))
     }
 
-    /// True if the configuration in an unrecognized leader's snapshot proves that the leader belongs to this cluster.
+    /// True if the encoded configuration from a snapshot shares a voter with this server's. That shows that the sender, a leader that this
+    /// server does not know as a voter, belongs to the same cluster.
     pub(super) fn snapshot_has_evidence(&self, configuration: &[u8]) -> bool {
         Configuration::decode(configuration).is_ok_and(|theirs| self.state().shares_voter(&theirs))
     }
 
-    /// Builds the rejection that makes an unrecognized leader send evidence of belonging to this cluster: the last entry that this server
-    /// knows to be committed, or else its log from the start.
+    /// Builds the rejection for a leader that this server does not know as a voter. It makes that leader resend the last entry that this
+    /// server knows to be committed, or else its log from the start, so that an identical entry can show that both are of the same cluster.
     pub(super) fn ask_for_evidence(&self, request: &AppendEntriesRequest) -> AppendEntriesResponse {
         let (start, committed) = {
             let state = self.state();

@@ -84,6 +84,7 @@ pub struct Summary {
     pub snapshot_bytes: u64,
     /// A running Consul has the directory locked. Only [`inspect`] succeeds then.
     pub is_locked: bool,
-    /// The servers in `peers.json`, which replace the configuration at the start after an import.
+    /// The servers in the recovery file `peers.json`, if there is one. They replace the Raft configuration when proconsul first starts on
+    /// the data imported from Consul.
     pub(crate) peers: Option<Configuration>,
 }

@@ -76,7 +76,7 @@ pub trait File: Send + Sync {
     fn sync(&self) -> io::Result<()>;
 }
 
-/// The operating system's files. Jobs run on the blocking threads of the current tokio runtime.
+/// The real file system. Blocking disk operations passed to [`Disk::offload`] run on the current tokio runtime's blocking threads.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct FileSystem;
 
@@ -125,7 +125,8 @@ impl Disk for FileSystem {
     fn is_mount_point(&self, path: &Path) -> bool {
         let Some(path) = fs::canonicalize(path).ok().filter(|_| !path.is_symlink()) else { return false };
         let Ok(mounts) = fs::read("/proc/self/mountinfo") else {
-            // The device does not reveal a bind mount, which only Linux has.
+            // Without Linux's mount table, compare the device numbers of the path and its parent. That would miss a bind mount, but only
+            // Linux has those.
             let device = |path: &Path| fs::metadata(path).ok().map(|metadata| metadata.dev());
             return device(&path) != device(parent(&path));
         };

@@ -24,7 +24,7 @@ pub enum StorageError {
     /// Data that was durable has changed.
     #[error("{path} is damaged: {damage}. {REPLACE}")]
     Damaged {
-        /// The file.
+        /// The path of the corrupt file.
         path: PathBuf,
         /// Place and kind of the damage.
         damage: String,
@@ -35,7 +35,7 @@ pub enum StorageError {
     /// A later version of proconsul wrote the file.
     #[error("{path} has format {format}, which this version of proconsul cannot read. Start the version that wrote it")]
     Format {
-        /// The file.
+        /// The path of the file in the unknown format.
         path: PathBuf,
         /// The format version that the file declares.
         format: u32,
@@ -53,7 +53,7 @@ pub enum StorageError {
          damaged log, which it would apply unchecked. Replace the server instead: see docs/run/data-directory.md"
     )]
     ConsulDamaged {
-        /// The file.
+        /// The path of Consul's damaged or missing file.
         path: PathBuf,
         /// Place and kind of the damage.
         damage: String,
@@ -63,7 +63,7 @@ pub enum StorageError {
     CannotSwitch {
         /// The file or directory.
         path: PathBuf,
-        /// Why the directory cannot be converted.
+        /// Why the directory cannot be converted from Consul's format to proconsul's, or back.
         cause: String,
         /// What the operator can do.
         remedy: String,
@@ -74,7 +74,10 @@ pub enum StorageError {
          Neither may be complete. {REPLACE}"
     )]
     TwoLogs(PathBuf),
-    /// The server's log is shorter than what the server has acknowledged, and only proconsul can vote accordingly.
+    /// The directory cannot be exported to Consul yet, because the server has discarded its log and has not fetched all acknowledged
+    /// entries again.
+    ///
+    /// Until then it must vote as if it still had those entries, which Consul would not do.
     #[error(
         "the server in {0} has rolled back a restore, and has not received the leader's log again. Start proconsul, and wait until \
          it has caught up; nothing was changed"

@@ -13,7 +13,8 @@ use proconsul_msgpack::Time;
 use crate::{Entry, Position};
 
 pub(super) const SALT_BYTES: usize = 8;
-/// The size of a frame's header: the segment's salt, a checksum of all that follows, the length of the records, and the commit index.
+/// The size of the header before each append (a frame) in a log file. It holds the file's random marker, a checksum of all that follows,
+/// the length of the entries' records, and the commit index.
 pub(super) const HEADER_BYTES: usize = SALT_BYTES + 4 + 8 + 8;
 /// The size of a record's header: a checksum of all that follows, the entry's index, term and kind, and the lengths of its time, data and
 /// extensions.
@@ -68,7 +69,7 @@ impl<'a> Frame<'a> {
 /// A stored entry, not yet verified.
 pub(super) struct Record<'a> {
     pub(super) position: Position,
-    /// The whole record.
+    /// The entry as it is encoded in the log file, including its header and checksum.
     pub(super) bytes: &'a [u8],
     kind: u8,
     time: &'a [u8],
@@ -105,8 +106,8 @@ impl<'a> Record<'a> {
     }
 }
 
-/// True if the salt occurs anywhere in `bytes`. Blocks of zeros, the unused part of a segment, are skipped: no salt has
-/// a zero.
+/// True if `salt`, the random marker that begins each append in a log file, occurs anywhere in `bytes`. Blocks of zeros, the unused part of
+/// the file, are skipped, because no marker has a zero byte.
 pub(super) fn contains_salt(bytes: &[u8], salt: Salt) -> bool {
     const BLOCK: usize = 512;
     (0..bytes.len())

@@ -25,7 +25,8 @@ pub(super) const VOTE: &str = "vote";
 /// Bytes of zeros that are written ahead of small frames. Overwriting blocks that are already allocated changes no
 /// metadata, so the sync does not have to commit the file system's journal.
 const PREALLOCATION_BYTES: u64 = 256 << 10;
-/// Largest frame for which zeros are written ahead. Above it, writing every byte twice costs more than the journal.
+/// The largest append for which the log file's next blocks are first filled with zeros, so that later syncs need no file system metadata
+/// update. For larger appends, writing every byte twice would cost more than that update.
 const PREALLOCATING_FRAME_BYTES_MAX: u64 = 32 << 10;
 
 /// A server's term, and its vote in that term.
@@ -47,7 +48,8 @@ pub struct Log {
     segment_bytes: u64,
     reader: LogReader,
     newest: Arc<Segment>,
-    /// Offset in the newest segment up to which zeros were written.
+    /// Offset up to which the newest segment file has been filled with zeros in advance. Overwriting allocated blocks makes an append's
+    /// sync cheaper.
     allocated: u64,
     committed: u64,
     /// True after a failed append, which may have left a complete frame after the last entry.
@@ -92,7 +94,10 @@ impl Log {
         self.reader.clone()
     }
 
-    /// Appends entries with one sync. `committed_hint` comes back as [`Recovered::committed`]; without entries it is ignored.
+    /// Appends entries with one sync.
+    ///
+    /// `committed_hint` is the current commit index. It is stored with the entries, so that after a restart [`Recovered::committed`] tells
+    /// which entries may be applied. It is ignored if `entries` is empty.
     ///
     /// # Errors
     /// The disk failed, or the indexes do not continue the log.

@@ -1,6 +1,7 @@
 //! Stores two facts that a server must honour after a restart, besides its vote.
 //!
-//! They are the end of a log that it has rolled back, which still limits whom it votes for, and the leader lease that it grants.
+//! One is where its log ended, if it had to discard that log together with an uncommitted snapshot: it still votes for no candidate with a
+//! shorter log. The other is how long it promises a leader not to vote for another server (the leader lease).
 use std::{path::Path, time::Duration};
 
 use serde::{Deserialize, Serialize};
@@ -11,8 +12,9 @@ use crate::Position;
 const FLOOR: &str = "floor";
 const LEASE: &str = "lease";
 
-/// The vote floor: what a server remembers about the log that it has rolled back, so that it does not help to elect a
-/// leader that lacks entries which it once acknowledged.
+/// The vote floor: where a server's log ended before the server discarded it together with an uncommitted snapshot.
+///
+/// The server votes as if it still had that log, so that it helps elect no leader that lacks entries which it once acknowledged.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Floor {
     term: u64,
@@ -26,7 +28,8 @@ impl Floor {
         Self { term, index, voters }
     }
 
-    /// Position that a log must reach to get this server's vote, and that this server's log must reach before it campaigns.
+    /// Returns where this server's discarded log had ended. The server may have acknowledged entries up to there, so it votes only for logs
+    /// that reach this position, and does not campaign until its own log does again.
     pub(crate) fn position(&self) -> Position {
         Position { term: self.term, index: self.index }
     }
@@ -45,7 +48,7 @@ pub(crate) fn remove_floor(disk: &dyn Disk, raft: &Path) -> Result<(), StorageEr
     disk::found(disk::remove_durably(disk, &path)).map(drop).at(&path)
 }
 
-/// Loads the longest lease that this server may have granted to a leader before it stopped.
+/// Loads how long this server may have promised a leader, before it stopped, not to vote for another server (the leader lease).
 pub(crate) fn load_lease(disk: &dyn Disk, raft: &Path) -> Result<Option<Duration>, StorageError> {
     Ok(document::load(disk, &raft.join(LEASE))?.map(Duration::from_millis))
 }

@@ -48,8 +48,8 @@ pub(crate) fn reconcile(
     snapshots: &super::Snapshots,
 ) -> std::io::Result<Position> {
     let tail = crate::tail::Tail::new(recovered.start, recovered.last, recovered.terms.clone());
-    // A snapshot is an orphan if a leader of a later term has continued the log without it, which means that its
-    // restore failed.
+    // Discard a snapshot whose last entry is not in the log although the log has entries of a later term. It stems from restoring a backup
+    // that the cluster never committed, and a later leader has continued the old log instead.
     let is_orphan =
         |saved: Position| saved.index >= tail.start().index && saved.term < tail.last().term && !tail.has(saved);
     if snapshots.newest().is_some_and(|meta| is_orphan(meta.last)) {
@@ -158,7 +158,8 @@ fn scan(
         return Err(segment.damaged_at(contents.last.index + 1));
     }
     if last.is_none() && !valid.is_empty() && !rest.starts_with(&salt) {
-        // The frame may be in the page cache only. If its sync has failed, only a new write brings it to the disk.
+        // Write and sync the last append again, because nothing shows that its sync succeeded before the restart. After a failed sync the
+        // data may be readable from the page cache only, and just syncing again would not write it.
         segment.write(last_frame, &valid[last_frame as usize..])?;
     }
     Ok(())

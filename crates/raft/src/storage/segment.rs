@@ -23,7 +23,8 @@ pub(super) const SEGMENT_ENDING: &str = ".seg";
 /// read.
 const MARK_DISTANCE_BYTES: u64 = 32 << 10;
 
-/// List of the segments, oldest first. Each ends where the next begins, whatever else its file holds.
+/// The list of the log's segment files, oldest first. A segment's entries end where the next segment's begin. Any later entries in its file
+/// have been truncated, and are ignored.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Manifest {
     pub(super) committed: u64,
@@ -43,7 +44,8 @@ pub(super) struct Descriptor {
 
 impl Descriptor {
     pub(super) fn new(number: u64, start: Position, size: u64) -> Self {
-        // No byte of a salt is zero, so that a search for it can skip the zeros in the unused part of a segment.
+        // The salt is the random marker that begins each append in this file. None of its bytes is zero, so that crash recovery, which
+        // scans the file for the marker, can skip the zero-filled unused part.
         let salt = RandomState::new().hash_one(number) | 0x0101_0101_0101_0101;
         Self { number, after_term: start.term, after_index: start.index, size, salt }
     }
@@ -62,7 +64,7 @@ impl Descriptor {
     }
 }
 
-/// An open segment.
+/// One of the files that hold the Raft log's entries, opened, with an in-memory index of its content.
 pub(super) struct Segment {
     pub(super) descriptor: Descriptor,
     pub(super) path: PathBuf,
@@ -80,8 +82,8 @@ pub(super) struct Contents {
 }
 
 impl Contents {
-    /// Adds the records of the next frame, up to `index_max`, and appends the first position of each new term to
-    /// `terms`. Returns `None` if the records do not continue the log.
+    /// Adds the encoded entries of one append (`records`) to this file's offset index, stopping after the log index `index_max`. Each entry
+    /// that begins a new Raft term is pushed to `terms`. Returns `None` if the entries do not continue the log.
     pub(super) fn extend(&mut self, mut records: &[u8], index_max: u64, terms: &mut Vec<Position>) -> Option<()> {
         self.end += HEADER_BYTES as u64;
         while !records.is_empty() && self.last.index < index_max {
@@ -143,7 +145,8 @@ impl Segment {
     pub(super) fn write(&self, offset: u64, frame: &[u8]) -> Result<(), StorageError> {
         self.file.write_at(offset, frame).at(&self.path)?;
         self.file.sync().map_err(disk::failed_sync).at(&self.path)?;
-        // An error is ignored: the frame is valid without that proof, and the next append will run into the same error.
+        // An error is ignored: the synced entries are valid without the marker after them, and the next append will run into the same
+        // error.
         let _ = self.file.write_at(offset + frame.len() as u64, &self.descriptor.salt());
         Ok(())
     }
@@ -212,7 +215,8 @@ impl LogReader {
             let contents = segment.contents.read();
             if segment.descriptor.after_index < first {
                 let Some((indexes, offsets)) = contents.span(first) else { break };
-                // Every entry between two points of the sparse index begins within this distance, however long the last of them is.
+                // Estimate the offset of entry `first` by interpolating between the two nearest entries whose offsets are known. All
+                // entries between those two begin within `MARK_DISTANCE_BYTES` of the earlier one, however long the last of them is.
                 let near_mark = (offsets.end - offsets.start).min(MARK_DISTANCE_BYTES);
                 let skipped = near_mark * (first - indexes.start) / (indexes.end - indexes.start);
                 return bytes + contents.end - offsets.start - skipped;

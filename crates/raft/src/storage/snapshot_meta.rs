@@ -42,7 +42,7 @@ struct Json {
     size: u64,
     #[serde(rename = "CRC")]
     crc: String,
-    /// CRC-32 of the compact JSON of these fields, computed with this field set to 0.
+    /// CRC-32 of this whole struct (a snapshot's `meta.json`) as compact JSON, computed with this field set to 0.
     #[serde(rename = "MetaCRC", default)]
     meta_crc: u32,
 }
@@ -105,8 +105,8 @@ impl SnapshotMeta {
         Self::of(json, path)
     }
 
-    /// Decodes a description that Consul wrote. It lacks the term of the configuration's entry, so the snapshot's term stands in for
-    /// it, as for a snapshot that a leader sends.
+    /// Decodes a snapshot's `meta.json` that Consul wrote. Consul stores the index but not the term of the log entry that set the cluster's
+    /// configuration, so the snapshot's own term is used for it.
     pub(super) fn decode_consuls(bytes: &[u8], path: &Path) -> Result<Self, StorageError> {
         let json: Json =
             serde_json::from_slice(bytes).map_err(|error| StorageError::damaged(path, error.to_string()))?;

@@ -30,9 +30,10 @@ pub(super) const STATE: &str = "state.bin";
 const ABANDONED: &str = ".abandoned";
 /// Number of snapshots that are kept.
 const RETAINED: usize = 2;
-/// Size of reads and writes of the state.
+/// The buffer size for reading and writing a snapshot's data file, in bytes.
 const BUFFER_BYTES: usize = 256 << 10;
-/// Bytes after which a writer syncs. A sync of the log can have to wait for all that is unsynced on its disk.
+/// A snapshot file is synced whenever this many bytes have been written to it. That keeps the Raft log's syncs short, which may have to
+/// wait for all unsynced data on the same disk.
 const UNSYNCED_BYTES_MAX: u64 = 8 << 20;
 
 /// The snapshots of a `raft` directory. Clones share them.
@@ -70,10 +71,12 @@ impl fmt::Display for Name {
 }
 
 impl Snapshots {
-    /// Opens the snapshots, and removes unfinished ones. [`Log::open`](super::Log::open) comes first, as it takes the lock.
+    /// Opens the snapshots, and removes unfinished ones. Call [`Log::open`](super::Log::open) first, because it locks the `raft` directory
+    /// against other servers.
     ///
     /// # Errors
-    /// The directory is Consul's, the newest snapshot's description is damaged or missing, or the disk failed.
+    /// The directory holds a Consul log that has not been imported, the newest snapshot's `meta.json` is damaged or missing, or the disk
+    /// failed.
     pub fn open(disk: Arc<dyn Disk>, raft_dir: &Path) -> Result<Self, StorageError> {
         recovery::refuse_consul(&*disk, raft_dir)?;
         let directory = raft_dir.join(SNAPSHOTS);
@@ -90,7 +93,7 @@ impl Snapshots {
         Ok(Self(Arc::new(Store { disk, directory, next_number, finished: Mutex::new(finished), newest })))
     }
 
-    /// Returns the snapshot with the highest position. It does not block.
+    /// Returns the metadata of the snapshot whose last entry has the highest term and index. It does not block.
     pub fn newest(&self) -> Option<SnapshotMeta> {
         self.0.newest.lock().clone()
     }

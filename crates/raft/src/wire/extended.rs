@@ -6,7 +6,8 @@ use super::{
     WireError,
 };
 
-/// A request, with the voter or the term that it is meant for.
+/// A Raft request with two fields that hashicorp/raft lacks: the id of the server that a vote request is addressed to, and the term in
+/// which a `TimeoutNow` was sent.
 pub(crate) struct Addressed {
     pub(crate) request: Request,
     /// Id of the voter that the candidate means to ask. It is empty in other requests than votes and pre-votes, and in

@@ -18,7 +18,7 @@ pub(super) const PAGE_HEADER_BYTES: usize = 16;
 pub(super) const ELEMENT_BYTES: usize = 16;
 pub(super) const BRANCH: u16 = 0x01;
 pub(super) const LEAF: u16 = 0x02;
-/// Flag of a leaf's element whose value describes a bucket.
+/// In a BoltDB leaf page, this flag marks a key whose value is the header of a bucket (a named tree of keys) rather than data.
 pub(super) const BUCKET: u32 = 0x01;
 /// The size of a bucket's header: root page (8 bytes) and sequence (8). If the root page is 0, the bucket's only page follows inline.
 const BUCKET_HEADER_BYTES: usize = 16;
@@ -145,7 +145,8 @@ impl Bolt {
         if depth > DEPTH_MAX || ![BRANCH, LEAF].contains(&kind) {
             return Err(damaged());
         }
-        // Likewise, the keys and values of a valid page add up to at most the page's size.
+        // The keys and values of a valid page add up to at most the page's size. This budget bounds the work on a corrupt page whose
+        // elements overlap.
         let mut unvisited_bytes = page.len();
         let elements_end = PAGE_HEADER_BYTES + usize::from(header.get_u16_le()) * ELEMENT_BYTES;
         for start in (PAGE_HEADER_BYTES..elements_end).step_by(ELEMENT_BYTES) {
@@ -200,7 +201,7 @@ impl Bolt {
     }
 }
 
-/// Returns the first key below the element of a branch that begins at `start`.
+/// Returns the key of the element at byte offset `start` of a BoltDB branch page. It is the lowest key in that element's subtree.
 fn branch_key(page: &[u8], start: usize) -> Option<&[u8]> {
     let from_element = page.get(start..)?;
     let mut element = from_element.get(..ELEMENT_BYTES)?;

@@ -9,9 +9,10 @@ use crate::storage::File;
 const PAGE_BYTES: usize = 4096;
 const META: u16 = 0x04;
 const FREE_LIST: u16 = 0x10;
-/// Page of the empty free list. The meta pages come before it, and the trees after it.
+/// Number of the page that holds the list of free pages, which is empty, in a new BoltDB file. Pages 0 and 1 are the file's headers (meta
+/// pages), and the B+ trees with the data follow.
 const FREE_LIST_PAGE: u64 = 2;
-/// The maximum number of children of a branch page. With keys of up to 16 bytes, they fill at most one page.
+/// The maximum number of children of an inner (branch) page of a BoltDB B+ tree. With keys of up to 16 bytes, they fill at most one page.
 const CHILDREN: usize = 120;
 /// The size of the buffer for writes to the file, in bytes.
 const BUFFER_BYTES: usize = 1 << 20;
@@ -115,7 +116,7 @@ impl BoltWriter {
         self.write_page(LEAF, items.len(), &content)
     }
 
-    /// Returns the first key and the page of the branch.
+    /// Writes an inner (branch) page of a BoltDB B+ tree that points to `children`. Returns its lowest key and its page number.
     fn write_branch(&mut self, children: &[(Vec<u8>, u64)]) -> io::Result<(Vec<u8>, u64)> {
         let mut content = Vec::new();
         let mut key_start = children.len() * ELEMENT_BYTES;
@@ -146,7 +147,8 @@ impl BoltWriter {
     }
 }
 
-/// Appends a page, padded to whole pages, and returns the number of pages that it takes.
+/// Appends a BoltDB page to `to`: its header, `content`, and zeros up to a multiple of the page size. Returns the number of pages used,
+/// which is above 1 for large content.
 fn put_page(to: &mut Vec<u8>, number: u64, kind: u16, elements: u16, content: &[u8]) -> u64 {
     let pages = (PAGE_HEADER_BYTES + content.len()).div_ceil(PAGE_BYTES);
     let end = to.len() + pages * PAGE_BYTES;

@@ -17,8 +17,8 @@ use crate::{
 pub(super) const FILE: &str = "raft.db";
 pub(super) const STABLE_BUCKET: &str = "conf";
 pub(super) const LOG_BUCKET: &str = "logs";
-/// Number of consecutive walks that may fail at their first entry before a file that Consul is writing counts as
-/// corrupt.
+/// Reading `raft.db` while Consul writes to it can fail spuriously, and is retried. After this many consecutive attempts that yield no new
+/// entry, the file counts as corrupt.
 const FRUITLESS_WALKS_MAX: usize = 5;
 
 /// An open BoltDB log store.
@@ -40,11 +40,11 @@ impl BoltDb {
         })
     }
 
-    /// Does the same as [`for_each`](Self::for_each) while Consul writes to the file.
+    /// Calls `visit` with each stored entry, like [`for_each`](Self::for_each), while a running Consul writes to the file.
     ///
-    /// Each transaction frees pages for the next, so a walk that takes longer than two transactions may meet pages with
-    /// other content. So an error or a gap only ends the current walk, and the next walk continues from the newest meta
-    /// page. The error or gap is taken as real only if later walks begin with it too.
+    /// Each transaction frees pages for the next, so a traversal of the tree that outlasts two transactions may read reused pages. After an
+    /// error or a jump in the entries' indexes, the traversal is therefore restarted from the newest root, after the last good entry. The
+    /// error or jump is taken as real only if the restarted traversals meet it at once too.
     pub(super) fn for_each_live(
         &self,
         disk: &dyn Disk,

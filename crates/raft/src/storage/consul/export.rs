@@ -20,8 +20,8 @@ use crate::storage::{
 
 /// The number of bytes of entries that the export reads into memory at a time.
 const BATCH_BYTES: usize = 4 << 20;
-/// The size of the segment file that opening the log may have to create. It is small because the export moves it aside without writing to
-/// it.
+/// The size of the segment file that opening the log may have to create. It is small because nothing is appended to it: the export to
+/// Consul's format only reads the log, and then renames its directory.
 const SEGMENT_BYTES: u64 = 4096;
 
 const PEERS_INFO_TEXT: &str = "With this file in place, Consul recovers a lost quorum from a peers.json beside it.\n";
@@ -95,7 +95,8 @@ pub fn replay(disk: &Arc<dyn Disk>, raft: &Path, machine: &dyn StateMachine) -> 
     Ok(fill())
 }
 
-/// Opens the log and the newest snapshot as a starting server would, and checks that they can be handed to Consul.
+/// Opens the log and the newest snapshot as a starting server would, and checks that they are complete enough to be converted to Consul's
+/// format. Returns `None` if the directory holds no log of proconsul.
 fn open(disk: &Arc<dyn Disk>, raft: &Path) -> Result<Option<(Log, Recovered, Option<SnapshotMeta>)>, StorageError> {
     if switch::is_unfinished(&**disk, raft)? {
         let _lock = recovery::lock(&**disk, raft)?;
@@ -134,7 +135,8 @@ fn write_store(mut writer: BoltWriter, log: &LogReader, summary: &mut Summary) -
     let vote = &summary.vote;
     writer.put(CURRENT_TERM, vote.term.to_be_bytes().into())?;
     if !vote.candidate.is_empty() {
-        // An ID that the configuration lacks matches no address, so Consul gives no second vote in that term.
+        // Consul stores a vote as the candidate's address. If the configuration does not list the candidate, store its ID instead. That
+        // equals no server's address, so Consul still refuses every other candidate in this term.
         let candidate = summary.configuration.server(&vote.candidate).map_or(&vote.candidate, |server| &server.address);
         writer.put(LAST_VOTE_CANDIDATE, candidate.as_bytes().into())?;
         writer.put(LAST_VOTE_TERM, vote.term.to_be_bytes().into())?;

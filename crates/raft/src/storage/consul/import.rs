@@ -35,15 +35,17 @@ pub fn is_consuls(disk: &dyn Disk, raft: &Path) -> Result<bool, StorageError> {
     Ok(switch::owner(disk, raft)? == Some(Program::Consul))
 }
 
-/// Verifies all that [`import`] would read, and changes no file. It fills `machine` from the snapshot and all later entries, committed or
-/// not.
+/// Checks, without changing any file, that Consul's log store and newest snapshot are fit for [`import`].
 ///
-/// Returns `None` if the directory has no log of Consul, or if a conversion is unfinished. This function blocks.
+/// It fills `machine` from the snapshot and all later entries, committed or not.
+///
+/// Returns `None` if the directory has no log of Consul, or if a crash has interrupted an import or export. This function blocks.
 ///
 /// Consul may be running. It may then replace what is being read, so an error is certain only if it comes again.
 ///
 /// # Errors
-/// The same as for [`import`], except for the locks; or the state machine rejects the snapshot or an entry.
+/// The same as for [`import`], except that a running Consul's file locks are no error. It also fails if the state machine rejects the
+/// snapshot or an entry.
 pub fn inspect(
     disk: &dyn Disk,
     raft: &Path,
@@ -115,8 +117,8 @@ pub fn import(
     }
     let consuls_locks = source::lock(disk, raft)?;
     switch::check(disk, raft, Program::Proconsul)?;
-    // Consul's locks keep a second import out too. proconsul's lock is taken as late as possible, because it leaves a
-    // file behind even if the import fails.
+    // Holding Consul's file locks already keeps another process from importing this directory at the same time. So proconsul's own lock is
+    // taken now only if there are none. Otherwise it is taken late, because it leaves a file behind even if the import fails.
     let early_lock = consuls_locks.is_empty().then(|| recovery::lock(disk, raft)).transpose()?;
     let source = Source::open(disk, raft)?;
     let mut progress = ImportProgress { total_bytes: source.size(disk), done_bytes: 0, logged_tenths: 0 };
@@ -166,7 +168,8 @@ impl ImportProgress {
     }
 }
 
-/// Writer of a whole log in a new directory. Each segment is one frame, so it takes one sync.
+/// Writes a whole log into a new directory, for an import. All entries of a segment file are written as one checksummed append, so each
+/// file takes one sync.
 struct LogBuilder<'a> {
     disk: &'a dyn Disk,
     directory: PathBuf,

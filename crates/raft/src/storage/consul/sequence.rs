@@ -8,7 +8,7 @@
 //! lowering the snapshot's term, which is safe only if no other server compares its log with this one. The caller decides that.
 use crate::Position;
 
-/// What to do with one stored entry.
+/// What the import does with one entry of Consul's log store while it builds proconsul's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct EntryAction {
     /// All earlier entries are dropped, and the log begins after this position.
@@ -28,11 +28,13 @@ pub(super) struct Sequence {
 /// The result of assembling the log, after the last entry of Consul's log store was added.
 #[derive(Debug)]
 pub(super) struct Finished {
-    /// Position of the snapshot, whose term may have been lowered.
+    /// Last index and term of Consul's snapshot. The term is lowered if the log store continues with a lower term, because terms must not
+    /// fall along a Raft log.
     pub(super) snapshot: Position,
     /// The log ends before the snapshot, and must begin again after it.
     pub(super) must_restart: bool,
-    /// Describes the first term of the log store that does not fit the snapshot's.
+    /// If the terms in Consul's log store contradict its snapshot's term, describes the first contradiction for an error message, such as
+    /// "entry 7 has term 1".
     pub(super) conflict: Option<String>,
 }
 
@@ -73,7 +75,8 @@ impl Sequence {
         Ok(step)
     }
 
-    /// Ends the log of a store whose current term is `current_term`.
+    /// Finishes assembling the log after the last entry of Consul's log store was added. `current_term` is the Raft term saved in that
+    /// store. If it is below the snapshot's term and no entry follows the snapshot, the snapshot's term is lowered to it.
     pub(super) fn finish(mut self, current_term: u64) -> Finished {
         if self.last.index <= self.snapshot.index && current_term < self.snapshot.term {
             self.note_conflict(|| format!("the current term is {current_term}"));
@@ -86,8 +89,8 @@ impl Sequence {
         }
     }
 
-    /// Records a conflict between the terms of the log and the snapshot, and drops the entries so far, none of which is beyond the
-    /// snapshot.
+    /// Records that the terms in Consul's log store contradict its snapshot's term, and forgets the entries added so far. That loses no
+    /// data, because the snapshot covers all of them.
     fn note_conflict(&mut self, describe: impl FnOnce() -> String) {
         self.conflict.get_or_insert_with(describe);
         self.last = Position::default();

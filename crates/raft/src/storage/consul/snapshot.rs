@@ -1,5 +1,6 @@
-//! Carries the newest snapshot over when a directory is converted between Consul and proconsul. Both store the same
-//! `state.bin`, and neither ever changes one.
+//! Copies the newest Raft snapshot when a data directory is converted between Consul's format and this project's (proconsul's).
+//!
+//! Both programs keep a snapshot's data in a file `state.bin` with the same format, and never modify it, so only the metadata is rewritten.
 use std::{
     io::{self, ErrorKind, Read},
     path::{Path, PathBuf},
@@ -21,7 +22,8 @@ const PIECE_BYTES: usize = 1 << 20;
 /// Lists Consul's snapshots in its own order, the newest last: by term, by index, and then by name as a text.
 pub(super) fn list(disk: &dyn Disk, raft: &Path) -> Result<Vec<(Position, String)>, StorageError> {
     let directory = raft.join(SNAPSHOTS);
-    // Consul takes a directory of any name, if its description has that name as its ID.
+    // Consul accepts a snapshot directory that is not named `TERM-INDEX-TIME` too, if the ID in its `meta.json` equals the directory's
+    // name.
     let described = |name: &str| {
         let meta = SnapshotMeta::decode_consuls(&description(disk, &directory.join(name))?, &directory).ok()?;
         (meta.id == name && !name.ends_with(TEMPORARY)).then_some(meta.last)
@@ -58,7 +60,8 @@ pub(super) fn describe(disk: &dyn Disk, raft: &Path, last: Position, id: &str) -
     Ok(meta)
 }
 
-/// Converts an error about a corrupt file into the variant whose remedy applies to Consul's files.
+/// Relabels an error about a corrupt or missing file as `ConsulDamaged`, whose message tells the operator how to repair Consul's files
+/// instead of proconsul's.
 pub(super) fn as_consuls(error: StorageError) -> StorageError {
     match error {
         StorageError::Damaged { path, damage } => StorageError::ConsulDamaged { path, damage },
@@ -67,7 +70,7 @@ pub(super) fn as_consuls(error: StorageError) -> StorageError {
     }
 }
 
-/// Returns a reader of the state, which verifies the checksum at its end, and the file's path.
+/// Opens a snapshot's data file, `state.bin`. Returns a reader, which verifies the checksum at the end of the file, and the file's path.
 pub(super) fn open(
     disk: &dyn Disk,
     raft: &Path,
@@ -81,8 +84,10 @@ pub(super) fn open(
     }
 }
 
-/// Stages a directory of snapshots that has only this one, verified, with a description for the program `to`. The state is a hard
-/// link where the file system has those, so it needs no space. `advance` gets the number of bytes that were read.
+/// Builds, under a temporary name, the `snapshots` directory for the program `to` (Consul or proconsul). It holds only the snapshot `meta`,
+/// whose checksum is verified, with a `meta.json` in that program's format.
+///
+/// The data file is hard-linked where possible, so it needs no space. `advance` gets the number of bytes of each read, to report progress.
 pub(super) fn stage(
     disk: &dyn Disk,
     raft: &Path,
@@ -92,8 +97,8 @@ pub(super) fn stage(
 ) -> Result<(), StorageError> {
     let directory = staged_snapshots(disk, raft);
     let Some(meta) = meta else { return disk::create_directories(disk, &directory).at(&directory) };
-    // A recovery by `peers.json` may write a snapshot at the same position, which must win. Consul compares the last parts of the
-    // names as texts, and proconsul as numbers; 0 is the lowest in both orders.
+    // Name the snapshot `TERM-INDEX-0`. A later `peers.json` recovery may write a snapshot with the same term and index, which must sort as
+    // newer. Consul compares the name's third part as text and proconsul as a number, and 0 is the lowest either way.
     let staged = SnapshotMeta { id: format!("{}-{}-0", meta.last.term, meta.last.index), ..meta.clone() };
     let directory = directory.join(&staged.id);
     disk::create_directories(disk, &directory).at(&directory)?;

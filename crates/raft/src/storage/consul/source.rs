@@ -97,7 +97,7 @@ pub(super) fn lock(disk: &dyn Disk, raft: &Path) -> Result<Vec<Box<dyn Any + Sen
     Ok(locks)
 }
 
-/// Reads the `peers.json` that waits for the next start.
+/// Reads the recovery file `peers.json`, if an operator has left one to replace the cluster's servers when this server next starts.
 fn read_peers(disk: &dyn Disk, raft: &Path) -> Result<Option<Configuration>, StorageError> {
     let path = raft.join(peers_file::NAME);
     let Some(bytes) = disk::read(disk, &path).at(&path)? else { return Ok(None) };
@@ -119,7 +119,8 @@ impl Source {
         let stores = names(disk, raft)?;
         let (entries, stable) = if stores.iter().any(|name| name == boltdb::FILE) {
             let path = raft.join(boltdb::FILE);
-            // The remedy for damage would lose data here, as Consul takes an empty file for a new store.
+            // Do not report an empty `raft.db` as ordinary corruption. That error suggests running Consul, which would take the empty file
+            // for a new log store and lose the data.
             if disk.open(&path).and_then(|file| file.size()).at(&path)? == 0 {
                 let remedy =
                     "Do not start Consul on it. Put the original back; if there is none, remove the empty file";
@@ -127,7 +128,7 @@ impl Source {
             }
             BoltDb::open(disk, raft).map(|(store, stable)| (Entries::BoltDb(store), stable))?
         } else if stores.iter().any(|name| name == wal::DIRECTORY) {
-            // An empty `wal/` is damage, and no deleted log: its volume may not be mounted.
+            // An empty `wal/` is reported as corrupt rather than taken for a deleted log, because its volume may just not be mounted.
             Wal::open(disk, raft).map(|(store, stable)| (Entries::Wal(store), stable))?
         } else {
             (Entries::Deleted, StableStore::default())
@@ -234,7 +235,8 @@ impl Source {
         cannot_switch(&self.raft, cause, remedy)
     }
 
-    /// Returns the error for a log that does not continue the newest snapshot, if another snapshot may have the missing writes.
+    /// Returns an error if a snapshot that Consul would ignore, because of its lower term, has a higher index than the one that Consul
+    /// would load. The ignored snapshot may hold writes that the import would otherwise lose.
     fn outranked_error(&self) -> Option<StorageError> {
         let outranked = self.outranked.as_ref()?;
         let newest = &self.snapshot.as_ref()?.id;
@@ -244,11 +246,12 @@ impl Source {
         Some(cannot_switch(&self.raft.join(SNAPSHOTS), cause, remedy))
     }
 
-    /// Returns the vote with the candidate's ID. If the configuration lacks the candidate's address, the address is
-    /// kept as the ID: it matches no candidate, so the server gives no second vote in that term.
+    /// Converts Consul's stored vote, which names the candidate by address, into a vote that names it by server ID. If no server in the
+    /// configuration has that address, the address is used as the ID. It equals no real ID, so every candidate is refused in that term.
     fn vote(&self, log: &Summary) -> Vote {
         let StableStore { current_term, vote_term, vote_candidate } = &self.stable;
-        // `Sequence` has ensured that the last term comes from this log store, and not merely from the snapshot.
+        // Take the highest term that Consul's log store has seen. `log.last.term` cannot be a higher term from the snapshot alone, because
+        // reading the log has already lowered such a term.
         let term = log.last.term.max(*current_term).max(*vote_term);
         let candidate = log.configuration.servers.iter().find(|server| server.address == *vote_candidate);
         let candidate = candidate.map_or(vote_candidate, |server| &server.id);

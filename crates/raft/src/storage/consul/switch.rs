@@ -33,7 +33,8 @@ pub(super) enum Program {
 }
 
 impl Program {
-    /// Names that only this program uses. Both use `snapshots`.
+    /// Returns the names in the `raft` directory that belong to this program (Consul or proconsul) alone. The `snapshots` directory is not
+    /// listed, because both programs have one.
     fn names(self) -> &'static [&'static str] {
         match self {
             Self::Consul => &[boltdb::FILE, wal::DIRECTORY],
@@ -56,7 +57,8 @@ pub(super) fn staged(raft: &Path, name: &str) -> PathBuf {
     raft.join(format!("{name}{STAGED}"))
 }
 
-/// Returns the directory in which the new snapshot is written. It is on the file system of the old snapshots.
+/// Returns the temporary directory into which a conversion between Consul's and proconsul's formats writes the converted snapshot. It is on
+/// the same file system as the existing snapshots, so that links and renames work.
 pub(super) fn staged_snapshots(disk: &dyn Disk, raft: &Path) -> PathBuf {
     let snapshots = raft.join(SNAPSHOTS);
     let stays = disk.is_mount_point(&snapshots) || disk.is_symlink(&snapshots);
@@ -104,7 +106,8 @@ pub(super) fn owner(disk: &dyn Disk, raft: &Path) -> Result<Option<Program>, Sto
     }
 }
 
-/// Returns true if a crash has interrupted the swap of Consul's and proconsul's files.
+/// Returns true if a crash has interrupted a conversion of this `raft` directory between Consul's and proconsul's formats while its files
+/// were being renamed.
 ///
 /// # Errors
 /// The disk failed.
@@ -118,31 +121,36 @@ pub(super) fn stage<T>(
     raft: &Path,
     write: impl FnOnce() -> Result<T, StorageError>,
 ) -> Result<T, StorageError> {
-    // A process that was killed while it undid a swap of the files may have removed the journal without a sync.
+    // An earlier conversion that was killed may have deleted its journal (the file that says the `.new` files are complete) without a sync.
+    // Make that deletion durable before touching the `.new` files.
     disk::sync_directory(disk, raft).at(raft)?;
     remove_all(disk, raft, STAGED)?;
     let written = write().and_then(|written| disk::sync_directory(disk, raft).at(raft).map(|()| written));
     written.inspect_err(|_| drop(remove_all(disk, raft, STAGED)))
 }
 
-/// Swaps the staged files in: writes the journal, renames the old and the new files, and removes the journal. The caller holds the
-/// directory's lock.
+/// Replaces the directory's Raft files by the converted `NAME.new` files for the program `to`. A journal file exists during the renames, so
+/// that they can be finished after a crash. The caller holds the directory's lock.
 ///
-/// After an error there is a journal, or the old files are in place.
+/// After an error, either that journal still exists, or the old files are in place.
 pub(super) fn commit(disk: &dyn Disk, raft: &Path, to: Program) -> Result<(), StorageError> {
     let begun = begin(disk, raft, to);
-    // The sync makes sure that no power cut brings back a journal whose staged files are gone.
+    // Sync before deleting the converted `.new` files. Otherwise a power cut could bring back the deleted journal file, which tells the
+    // next start to rename those files into place.
     if begun.is_err() && !is_unfinished(disk, raft)? && disk::sync_directory(disk, raft).is_ok() {
-        // If this fails, the next attempt removes the staged files.
+        // An error is ignored, because the next conversion begins by removing leftover `.new` files.
         let _ = remove_all(disk, raft, STAGED);
     }
     begun.and_then(|()| finish(disk, raft))
 }
 
-/// Writes the journal, and sets the old files aside. After a failure it undoes that, in an order such that [`finish`] can complete the
-/// swap of the files after a crash at any point.
+/// Begins to replace the Raft files by those of the program `to`: writes the journal file that records this intent, and renames the current
+/// files to backup names.
+///
+/// If a rename fails, it undoes those steps, in an order such that [`finish`] can complete the replacement after a crash at any point.
 fn begin(disk: &dyn Disk, raft: &Path, to: Program) -> Result<(), StorageError> {
-    // Files that an earlier conversion in this direction has set aside are two conversions old, and their names are needed.
+    // Delete the backups (such as `raft.db.consul`) that an earlier conversion to the same program has left. They are outdated, and the new
+    // backups need their names.
     remove_all(disk, raft, to.other().ending())?;
     let Renames { outgoing, .. } = Renames::remaining(disk, raft, to)?;
     document::save(disk, &raft.join(JOURNAL), &to)?;
@@ -157,16 +165,17 @@ fn begin(disk: &dyn Disk, raft: &Path, to: Program) -> Result<(), StorageError> 
     Ok(())
 }
 
-/// If there is a journal, completes the swap that it records: does the remaining renames, and removes the journal. The caller holds the
-/// directory's lock.
+/// Completes an unfinished conversion between Consul's and proconsul's formats, if its journal file exists: does the remaining renames, and
+/// removes that file. The caller holds the directory's lock.
 pub(super) fn finish(disk: &dyn Disk, raft: &Path) -> Result<(), StorageError> {
     let Some(to) = document::load::<Program>(disk, &raft.join(JOURNAL))? else { return Ok(()) };
-    // A process that was killed may have left renames, the journal's too, that a power cut would still undo.
+    // A conversion that was killed may have renamed files, including its journal file, without a sync. Make those renames durable before
+    // relying on them.
     for directory in [raft, &raft.join(SNAPSHOTS)] {
         disk::found(disk::sync_directory(disk, directory)).at(directory)?;
     }
     let Renames { outgoing, incoming } = Renames::remaining(disk, raft, to)?;
-    // A stored journal does not prove that none of its names is a mount point.
+    // The conversion was begun earlier, so a file that it must still rename may be a mount point by now, which cannot be renamed.
     if let Some((path, _)) = outgoing.iter().find(|(old, _)| disk.is_mount_point(old)) {
         let remedy = "Unmount it, and try again: the unfinished switch has a copy of its data";
         return Err(cannot_switch(path, "it is a mount point", remedy));
@@ -176,15 +185,16 @@ pub(super) fn finish(disk: &dyn Disk, raft: &Path) -> Result<(), StorageError> {
     remove_journal(disk, raft)
 }
 
-/// The renames that move the old program's files aside and the new program's files into place, as pairs of source and destination.
+/// The renames that convert a directory from Consul's format to proconsul's or back, as pairs of source and destination. `outgoing` gives
+/// the current files backup names, and `incoming` gives the converted files their final names.
 struct Renames {
     outgoing: Vec<(PathBuf, PathBuf)>,
     incoming: Vec<(PathBuf, PathBuf)>,
 }
 
 impl Renames {
-    /// Lists the renames that are not done yet, and creates the directory that they need. The snapshots in place are the old
-    /// program's for as long as the new program's are still staged.
+    /// Lists the renames that are still needed to convert the directory to the format of `to`, and creates the backup directory that they
+    /// need. While the converted `snapshots.new` still exists, the content of `snapshots` is unconverted and must be moved aside.
     fn remaining(disk: &dyn Disk, raft: &Path, to: Program) -> Result<Self, StorageError> {
         let ending = to.other().ending();
         let listed = names(disk, raft)?;
@@ -228,7 +238,7 @@ fn remove_journal(disk: &dyn Disk, raft: &Path) -> Result<(), StorageError> {
     disk.remove(&journal).and_then(|()| disk::sync_directory(disk, raft)).at(&journal)
 }
 
-/// Removes the files of either program that have this suffix.
+/// Removes each of Consul's and proconsul's Raft files and directories whose name has this suffix appended, such as `raft.db.new`.
 fn remove_all(disk: &dyn Disk, raft: &Path, ending: &str) -> Result<(), StorageError> {
     let all = [Program::Consul.names(), Program::Proconsul.names(), &[SNAPSHOTS]].concat();
     for (directory, known) in [(raft, &all[..]), (&raft.join(SNAPSHOTS), &[SNAPSHOTS])] {

@@ -49,7 +49,8 @@ struct WalSegment {
     id: u64,
     /// Index of the first entry in the file.
     base_index: u64,
-    /// First and last entry that no truncation has removed. The open segment has no last one.
+    /// Index of the first entry in this segment file that log truncation has not removed. `max_index` is the last such entry, but is not
+    /// set in the newest segment, which is still being appended to.
     min_index: u64,
     max_index: u64,
     codec: u64,
@@ -120,7 +121,8 @@ impl WalSegment {
     /// Consul lists a new segment before it creates the file, and creates a missing one at its next start. A file that
     /// was deleted with its entries looks the same, so only the operator can decide.
     fn missing(&self, path: &Path) -> StorageError {
-        // A segment that was sealed or truncated has had entries.
+        // A segment that is marked as full (sealed), or whose first entries were truncated, must once have had a file with entries. So that
+        // file was lost.
         if self.is_sealed() || self.min_index > self.base_index {
             return StorageError::consul_damaged(path, "it is missing");
         }
@@ -180,8 +182,8 @@ fn payload(file: &Bytes, frame: usize, length: u32) -> Option<Bytes> {
     Some(file.slice_ref(file.get(frame + FRAME_HEADER_BYTES..)?.get(..length as usize)?))
 }
 
-/// Returns the encoded entries of the batch at `start` and the offset after it, if the batch is whole. The first batch includes the
-/// file's header.
+/// Parses one append (a batch of entries and their checksum) at offset `start` of a raft-wal segment file. Returns the encoded entries and
+/// the offset after the batch, or `None` if it is incomplete or corrupt. The first batch's checksum also covers the file's header.
 fn batch(file: &Bytes, start: usize) -> Option<(Vec<Bytes>, usize)> {
     let mut payloads = Vec::new();
     let mut offset = start.max(FILE_HEADER_BYTES);
