@@ -171,7 +171,8 @@ impl Cause {
         self.fact() == Fact::Unsent
     }
 
-    /// Returns how far the attempt got, as far as the transport knows. Error texts are not interpreted here.
+    /// Returns whether the request was unsent, rejected before any handler, answered with an error, or lost with an unknown outcome. Only
+    /// the kind of failure is used, and not the text of a server's error.
     pub(crate) fn fact(&self) -> Fact {
         match self {
             Self::Unreachable(_)

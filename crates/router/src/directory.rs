@@ -105,11 +105,13 @@ pub struct Directory {
     /// True if all writes must go to the same server, so that no write overtakes an earlier write. See [`write_order`].
     keeps_write_order: bool,
     random: Rng,
-    /// The seed that selects this directory's [`subset`] of each long server list. It is drawn when the first long list arrives.
+    /// The seed that picks which servers this client uses ([`subset`]) when a list has more than [`SERVERS_MAX`]. It is drawn when the
+    /// first such list arrives.
     subset_seed: Option<u64>,
     demand: Demand,
     pub(crate) leader_hints: LeaderHints,
-    /// The server lists of each datacenter, in the order in which the datacenter's areas became known.
+    /// The server lists of each datacenter: one for each gossip pool (LAN or WAN) in the order of discovery, or one for each failover
+    /// priority of each traffic split.
     datacenters: BTreeMap<Arc<str>, Vec<ServerList>>,
     /// The gossip members that cannot be used as servers, by area and name, each with the reason.
     misfits: BTreeMap<(Area, Arc<str>), Misfit>,
@@ -146,7 +148,7 @@ pub struct Pick {
     /// held. Sticky calls all go to one server.
     pub(crate) sticky_call: Option<Arc<()>>,
     is_trial: bool,
-    /// The attempt counts among [the watches](server_list::ServerUsage::watches) of its server.
+    /// The attempt is a watch, such as a blocking query, and is counted in its server's number of watches until it ends.
     is_watch: bool,
     /// True if the call does not count towards its server's load, as for a blocking query. It is set during a call that turns out to be an
     /// upload.
@@ -252,7 +254,7 @@ impl Directory {
         let name = &*self.listed_name(area, datacenter, name);
         self.misfits.remove(&(area, name.into()));
         let lists = self.datacenters.get_mut(datacenter)?;
-        // A server may be in several priorities.
+        // The same server may be in the lists of several failover priorities, so remove it from each.
         let of_area = lists.iter_mut().filter(|list| list.area == area);
         let removed = of_area.fold(None, |removed, list| list.remove(name).or(removed));
         lists.retain(|list| list.area != area || !list.servers.is_empty());
@@ -262,8 +264,9 @@ impl Directory {
         removed
     }
 
-    /// Records that gossip reports a server as failed. The server stays listed until it leaves, but loses the first position and is
-    /// avoided.
+    /// Records that gossip reports a server as failed.
+    ///
+    /// Calls then avoid the server, and it normally stops being first in its list. It stays in the list until it leaves the cluster.
     pub fn failed(&mut self, area: Area, datacenter: &str, name: &str, now: Instant) {
         let name = self.listed_name(area, datacenter, name);
         if let Some(list) = self.list_if_known(area, datacenter) {
@@ -277,8 +280,8 @@ impl Directory {
     /// precedence.
     pub(crate) fn listed_name(&self, area: Area, datacenter: &str, name: &str) -> String {
         let lists = self.datacenters.get(datacenter).into_iter().flatten().filter(|list| list.area == area);
-        // A short name matches only servers that were not added by gossip, which are those without a status. Gossip always uses the listed
-        // name, and its event for `a.dc1` must not affect a server `a.dc1.dc1`.
+        // `name` may omit the `.datacenter` suffix, but only for servers that were added by hand, which have no gossip status. Gossip
+        // always uses full names, and its event for `a.dc1` must not affect a server `a.dc1.dc1`.
         let is_named =
             |it: &&ServerMeta| it.name == name || it.short_name == name && it.status == proconsul_members::Status::None;
         let servers = lists.flat_map(|list| &list.servers).map(|listed| &listed.server).filter(is_named);
@@ -311,8 +314,9 @@ impl Directory {
         self.best_fitness(datacenter, Choice { avoid, ..Choice::default() }, now).is_some_and(Fitness::is_untried)
     }
 
-    /// Marks a call as a blocking query. The call then does not count towards its server's load or latency, because its duration says
-    /// nothing about the server.
+    /// Marks the call for which `pick` chose a server as a blocking query.
+    ///
+    /// Load balancing then leaves it out of that server's calls in flight and latency, because its duration says nothing about the server.
     pub fn waits(&mut self, pick: &mut Pick) {
         self.take_out_of_load(pick);
     }
@@ -354,9 +358,9 @@ impl Directory {
     /// Returns whether the status is the server's fault, and any resulting change in the calls that the server gets.
     pub(crate) fn finished(&mut self, pick: &Pick, it: Finished<'_>, now: Instant) -> (bool, Option<FaultChange>) {
         let is_fault = self.is_server_fault(&it.status);
-        // Only proconsul's servers can mark a response as a rejection for overload, so a handler's `RESOURCE_EXHAUSTED` may be such a
-        // rejection too. It therefore counts towards moving sticky calls to another server although it is not a fault, unless the user has
-        // supplied a function that decides what a fault is.
+        // Other servers than proconsul's cannot flag a response as an overload rejection, so a plain `RESOURCE_EXHAUSTED` may be one. It is
+        // not a server error for outlier ejection, but still counts towards moving the calls that stick to one server elsewhere, unless the
+        // user's own function decides what a server error is.
         let is_unavailable = it.origin.says_unavailable() && (is_fault || self.fault_test.is_none());
         let change = self.list_of(pick).and_then(|list| list.count_finished(pick, it, is_fault, is_unavailable, now));
         (is_fault, change.filter(|_| pick.has_peers))
@@ -437,8 +441,8 @@ impl Directory {
         self.datacenters.get_mut(datacenter)?.iter_mut().find(|list| list.area == area)
     }
 
-    /// Returns the list that contains an attempt's server. The list is searched for, because an update of the splits may have moved the
-    /// server since the attempt began.
+    /// Returns the list that contains an attempt's server. The list is searched for, because a change of the service's traffic splits may
+    /// have moved the server to another list since the attempt began.
     pub(crate) fn list_of(&mut self, pick: &Pick) -> Option<&mut ServerList> {
         match &mut self.datacenters.get_mut(&pick.server.datacenter)?[..] {
             [only] => Some(only),
@@ -489,7 +493,8 @@ impl DirectoryExt for Directory {
 }
 
 impl ServerList {
-    /// See [`Directory::attempt_ended`].
+    /// Updates the circuit breaker and the load of an attempt's server when the attempt ends. Returns the change if the breaker opens or
+    /// closes.
     pub(crate) fn attempt_ended(
         &mut self,
         pick: &Pick,
@@ -523,8 +528,8 @@ impl Pick {
         Self { area, id: listed.id, is_suspected, is_trial, ..Self::unlisted(&listed.peer, now) }
     }
 
-    /// Returns a pick of a server that is not in the directory. Its ID matches no listed server, so the directory ignores all reports about
-    /// the pick.
+    /// Returns a `Pick` (the record of an attempt's chosen server) for a server that is in no server list. Its ID matches no known server,
+    /// so reports about the attempt change no server's health or load.
     pub(crate) fn unlisted(server: &Arc<Peer>, now: Instant) -> Self {
         Self {
             server: Arc::clone(server),

@@ -35,7 +35,8 @@ pub trait Picker: Sync {
     /// Result of an attempt that succeeds.
     type Reply: Send;
 
-    /// Makes one attempt. The first attempt of a call [deposits](RetryBudget::deposit) into the retry budget.
+    /// Makes one attempt. For a call's first attempt, it also [adds credit](RetryBudget::deposit) to the retry budget, so that the allowed
+    /// retries grow with the number of calls.
     fn attempt(&self, driver: &Driver<'_>) -> impl Future<Output = Result<Self::Reply, FailedAttempt>> + Send;
 
     /// Runs `use_budget` with the retry budget, which all calls to these servers share.
@@ -44,13 +45,14 @@ pub trait Picker: Sync {
     /// Returns a random number, for the jitter of retry backoffs.
     fn random(&self) -> u64;
 
-    /// Returns the best kind of server that is still available for a retry. If there is none, the picker may replace `failure` with an
-    /// error that says why.
+    /// Returns what is left for a retry, such as a healthy server, an untried one, or only servers at which the call has failed. If no
+    /// server is left, the implementation may replace `failure` with an error that says why.
     fn remaining(&self, _failure: &mut FailedAttempt) -> Remaining {
         Remaining::Tried
     }
 
-    /// Returns true if a hedged request could start now, in addition to the [suspected](Driver::suspect) attempts in flight.
+    /// Returns true if a hedged request could start now, beside the attempts in flight, whose servers all [seem
+    /// unresponsive](Driver::suspect).
     fn can_hedge(&self) -> bool {
         false
     }
@@ -80,20 +82,21 @@ pub trait Picker: Sync {
 pub struct Driver<'p> {
     plan: CallPlan<'p>,
     pub(crate) began: Instant,
-    /// Number of attempts in flight whose server seems unresponsive. An attempt changes this only while the driver polls it, so the driver
-    /// needs no waker to notice a change.
+    /// Number of attempts in flight whose server seems unresponsive. An attempt changes this only while this call's retry loop polls it, so
+    /// that loop needs no waker to notice a change.
     suspected: AtomicUsize,
     /// The retry state. It is allocated at its first use, so a call whose first attempt succeeds promptly does not pay for it.
     attempts: OnceLock<Box<Mutex<Attempts>>>,
 }
 
-/// Counts an attempt as suspected until it is dropped.
+/// A guard that counts one attempt as waiting for a seemingly unresponsive server, until the guard is dropped.
 struct Suspicion<'d>(&'d AtomicUsize);
 
 type Running<'a, T> = Vec<BoxFuture<'a, Result<T, FailedAttempt>>>;
 
 impl<'p> Driver<'p> {
-    /// Creates the driver of a call. After a failure, the call is retried for up to `hold`, with `backoff` between the rounds of attempts.
+    /// Creates the retry and hedging loop for one call. After a failure, the call is retried for up to `hold`, with `backoff` between the
+    /// rounds of attempts.
     pub fn new(policy: &'p Policy, request: &RpcRequest<'p>, hold: Duration, backoff: Backoff) -> Self {
         Self::with_plan(CallPlan::new(policy, request, hold, backoff, None))
     }
@@ -122,14 +125,14 @@ impl<'p> Driver<'p> {
         self.retry_and_hedge(picker, vec![first]).boxed().await
     }
 
-    /// Returns true until the first attempt has failed or is suspected.
+    /// Returns true until the first attempt has failed, or its server has seemed unresponsive.
     pub fn is_first(&self) -> bool {
         self.attempts.get().is_none()
     }
 
-    /// Marks the calling attempt as suspected, which means that its server seems unresponsive, until the returned guard is dropped.
+    /// Called by an attempt to report that its server seems unresponsive. The report holds until the returned guard is dropped.
     ///
-    /// When all attempts in flight are suspected, the driver may start a hedged request.
+    /// When every attempt in flight has reported that, the call may start a hedged request at another server.
     pub fn suspect(&self) -> impl Send + use<'_, 'p> {
         self.suspected.fetch_add(1, Relaxed);
         Suspicion(&self.suspected)
@@ -144,7 +147,7 @@ impl<'p> Driver<'p> {
         self.attempts_mut()
     }
 
-    /// Like [`attempts`](Self::attempts()), but returns `None`, without allocating the state, for a call [at its first
+    /// Locks the call's retry state for reading. Returns `None`, without allocating that state, if the call is still [at its first
     /// attempt](Self::is_first).
     pub(crate) fn earlier_attempts(&self) -> Option<impl Deref<Target = Attempts>> {
         self.attempts.get().map(|attempts| attempts.lock())
@@ -194,7 +197,8 @@ impl<'p> Driver<'p> {
                         Decision::Fail(error) => return Err(error),
                         Decision::AwaitOthers => {
                             if is_refused_hedge {
-                                // The hedged request was paid for, and a follower's refusal must cost nothing.
+                                // Return the retry budget token that this hedged request took. A server that only replied "not the leader"
+                                // did no work, so that attempt is free.
                                 picker.with_budget(RetryBudget::refund);
                             }
                             continue;
@@ -298,8 +302,8 @@ impl<'p> Driver<'p> {
             if self.time_left().is_zero() {
                 return Err(self.error(failure, End::Deadline));
             }
-            // A retry needs no token if it adds no load, if it goes to a newly added server, or if the policy relies on the backoff alone
-            // to limit the load of rejected calls.
+            // A retry takes no token from the retry budget if it adds no load, if it goes to a newly added server, or if a server rejected
+            // the call and the call's throttling mode limits such retries by backoff alone.
             let is_paid_by_pause = plan.throttling == Throttling::ExceptRefusals && class.is_paced && !pause.is_zero();
             let is_free = !costs_budget(plan, &failure.cause) || is_new_server || is_paid_by_pause;
             let mut attempts = self.attempts_mut();

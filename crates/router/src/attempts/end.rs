@@ -16,7 +16,8 @@ use crate::{
 /// The reason why a failed attempt is not retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum End {
-    /// A handler's error or a middleware's denial [is the call's result](is_result).
+    /// The error is the service's real answer, from a handler or a middleware's denial, and not a failure to reach the service. See
+    /// [`is_result`].
     Result,
     /// The call has reached its limit of attempts, a server's pushback forbids retries, or the request is not buffered any more.
     LastAttempt,
@@ -34,7 +35,8 @@ pub(crate) enum End {
     /// The time for which the call is retried (its hold time) is over, or would be over before the next backoff or a server's pushback
     /// ends.
     HoldOver,
-    /// The retry budget has no token for a retry of the user's policy. As in gRPC, such a call gets its status at once.
+    /// The user's retry policy would retry this status, but the retry budget is empty. As in gRPC, the call then fails with that status at
+    /// once.
     Throttled,
     /// The next backoff would end after the deadline, and the caller [prefers the last error](CallPlan::reports_last_error) to a timeout.
     PauseTooLong,

@@ -9,8 +9,8 @@ use crate::{
 
 /// Backoff before the next hedged request, after a hedged request has failed while an earlier attempt is still stuck.
 const HEDGING_BACKOFF: Backoff = Backoff { first: Duration::from_millis(100), most: Duration::from_secs(8) };
-/// Number of steps by which an error response or a rejection advances the hedging backoff. A lost connection advances it by one step,
-/// because it is less likely to recur.
+/// The delay before a call's next hedged request grows by this many steps of exponential backoff when a hedged request gets an error
+/// response or a rejection. After a lost connection it grows by one step, because that is less likely to recur.
 const STEPS_OF_RESPONSE: u32 = 4;
 /// A server counts as having worked if a blocking query has waited there for this multiple of the call's retry period (its hold time).
 const HOLDS_OF_WORKING_SERVER: u32 = 2;
@@ -35,7 +35,8 @@ pub(crate) struct Schedule {
     pauses: u32,
     /// Number of backoffs so far under the user's retry policy, or of a failing watch. A server's pushback resets the count.
     backoffs: u32,
-    /// Steps of [`HEDGING_BACKOFF`] so far.
+    /// The position in the exponential [`HEDGING_BACKOFF`], which grows with each failed hedged request. At 0, the next hedged request has
+    /// no delay.
     hedge_steps: u32,
     /// The backoff that the user's retry policy demands before the next hedged request.
     pub(super) hedge_backoff: Option<Duration>,
@@ -93,10 +94,11 @@ impl Schedule {
         Some(pause)
     }
 
-    /// Returns the backoff before the next retry of a watch (a blocking query or a subscription), and counts that backoff.
+    /// Returns the exponential backoff before the next retry of a watch (a blocking query or a subscription). Each call lengthens the next
+    /// backoff.
     ///
-    /// A watch of a user's service has no limit of attempts. It backs off once it has failed 3 times, which is the default limit of
-    /// attempts of other calls.
+    /// A watch on an application's own service, as opposed to Consul's servers, has no limit of attempts. It backs off once it has failed 3
+    /// times, which is the default limit of attempts of other calls.
     pub(super) fn watch_backoff(&mut self, plan: &CallPlan<'_>, random: u64) -> Duration {
         self.backoffs = self.backoffs.saturating_add(1);
         plan.backoff.pause(self.backoffs, random)
@@ -112,8 +114,8 @@ impl Schedule {
         retry.backoff_after(self.backoffs - 1, random)
     }
 
-    /// Starts the retry that follows a retry policy's backoff. The retry period is reset, so that this attempt can wait for a server for as
-    /// long as a new call could.
+    /// Starts the retry that follows the backoff of the user's retry policy. It resets the time for which connection failures are retried,
+    /// so that this attempt can wait for a server for as long as a new call could.
     pub(super) fn retry_by_policy(&mut self, now: Instant) {
         (self.round_began, self.attempted_at, self.hold, self.pauses) = (now, now, Hold::NotBegun, 0);
     }

@@ -13,14 +13,14 @@ pub(crate) struct UsedServers {
     pub(crate) answered: Vec<ServerId>,
     /// Servers that have rejected the call. If another server then accepts the call, the rejection counts against these servers.
     pub(crate) refusing: Vec<ServerId>,
-    /// Servers that have refused the call in this round because they are not the leader, in the order of their refusals.
+    /// Servers that have refused the call since its last backoff because they are not the leader, in the order of their refusals.
     pub(crate) followers: Vec<ServerId>,
     /// Servers that have returned an outdated reply, or have failed while another attempt was in flight.
     ///
     /// They get no further attempt until the list is cleared, which happens at the latest when the call's only attempt in flight fails.
     pub(super) excluded: Vec<ServerId>,
-    /// Servers that seem unresponsive and already have an attempt of this call in flight, so that hedged requests must go elsewhere. A
-    /// server is not listed if only that attempt's connection is dead.
+    /// Servers that seem unresponsive and already have an attempt of this call in flight, so that hedged requests must go elsewhere. If
+    /// just one connection is stuck and the server itself responds, the server is not listed, and may get the hedged request.
     busy: Vec<ServerId>,
     /// When the call began to wait for a connected server. `None` if it has not had to wait since its latest failure.
     pub(crate) waits_since: Option<Instant>,
@@ -46,8 +46,8 @@ impl UsedServers {
         self.waits_since = None;
         self.refusing.extend(server.filter(|id| has_refused && !self.refusing.contains(id)));
         if has_rival {
-            // Exclude the server from hedging, but do not mark it as tried. If the other attempts fail too, the call can then be retried
-            // there without a backoff.
+            // Keep further hedged requests away from this server, but leave it out of `tried`, whose servers are normally retried only
+            // after a backoff. If the other attempts fail too, the call can then be retried there at once.
             self.excluded.extend(server);
         } else {
             self.tried.extend(server.filter(|id| !self.tried.contains(id)));
@@ -55,7 +55,8 @@ impl UsedServers {
         }
     }
 
-    /// Removes a server from the tried servers, because the user's retry policy retries its status.
+    /// Stops counting a server as failed for this call, because it responded with a status code that the user's retry policy lists as
+    /// retryable.
     ///
     /// With `keeps_server`, the retry goes to the same server. Otherwise it prefers another server of the same failover priority.
     pub(super) fn forgive(&mut self, server: ServerId, keeps_server: bool) {

@@ -1,12 +1,13 @@
 //! Decides whether and when a call is retried. [`End`] lists the reasons why a call is not retried.
 //!
-//! This module does no I/O. The driver reports events, passes in the time and random numbers, and carries out the decisions.
+//! This module does no I/O. The call's retry loop reports events, passes in the time and random numbers, and carries out the decisions.
 //!
 //! A write is a call that is not declared as repeatable (idempotent). **A write is retried** only in these cases:
 //!
 //! - It was not sent, the server has provably not read it, or the server has rejected it before any handler ran ([`is_safe_to_repeat`]).
 //! - The user's retry policy lists its status ([`Attempts::failed`]).
-//! - It has `Persistence::HoldAndResend`, like the few writes that Consul's agent resends, and its connection has closed.
+//! - Its caller has opted in to resending it after a closed connection (`Persistence::HoldAndResend`), as Consul's agent does for a few
+//!   writes, and its connection has closed.
 use std::time::{Duration, Instant};
 
 use super::{
@@ -130,18 +131,20 @@ impl Attempts {
         let is_unread = failure.was_sent && class.fact == Fact::Unsent;
         self.servers.failed(failure.server_id(), is_unread || class.is_refusal && !is_about_call, has_rival);
         if class.remedy == Remedy::FindLeader {
-            // After a failed hedged request, the server is already in `excluded`, and the next hedged request may start without a backoff.
+            // The server is not the leader, so record it as a follower. That is not needed while another attempt is in flight
+            // (`has_rival`): the server was then just excluded from hedging. Such a refusal does not delay the next hedged request either.
             self.servers.followers.extend(failure.server_id().filter(|_| !has_rival));
         } else if has_rival {
             self.schedule.hedge_failed(class.is_result || class.is_paced);
         }
     }
 
-    /// Returns the delay before a hedged request may start, should all attempts in flight be suspected. `None` if the call may not hedge.
+    /// Returns the delay before a hedged request may start if the servers of all attempts in flight seem unresponsive. Returns `None` if
+    /// the call may not hedge.
     pub(super) fn hedge_pause(&mut self, plan: &CallPlan<'_>, random: impl FnOnce() -> u64) -> Option<Duration> {
         let mut pause = self.schedule.hedge_pause(random);
-        // Delay the last attempt that the call's limit allows. When several servers stop responding at the same time, they become suspected
-        // one after the other. Without the delay, the call could spend its last attempt on a server whose ping is just about to be overdue.
+        // Delay the last attempt that the call's limit allows. When several servers freeze at the same time, their missed pings are noticed
+        // one after the other. Without the delay, the call could spend its last attempt on a frozen server that has not been noticed yet.
         if plan.commit == Commit::FirstFatalStatus && self.count.is_hedging() && self.count.left(plan) == 1 {
             pause = pause.max(SILENCE);
         }
@@ -168,7 +171,7 @@ impl Attempts {
         random: u64,
     ) -> Result<Duration, End> {
         let class = failure.class(plan);
-        // Check this first, so that no remedy below can make a write run twice.
+        // Check this first, so that none of the retry rules below can make a write run twice.
         if !is_safe_to_repeat(plan, class) {
             return Err(End::NotRepeatable);
         }
@@ -196,8 +199,8 @@ impl Attempts {
             _ => self.has_other_server(plan, class, left, now).then_some(before_other),
         };
         match class.pushback {
-            // The status may come from a proxy or from another gRPC library's server, which has asked for this delay before the retry. Obey
-            // it, unless the call's time for retries would be over by then.
+            // The failed attempt's gRPC status carries a server pushback (`grpc-retry-pushback-ms`), perhaps from a proxy or another gRPC
+            // library. Wait that long before the retry, or give up if the time for which this call may be retried would be over by then.
             Some(Pushback::RetryAfter(pause)) if class.may_be_lost => {
                 (pause <= self.schedule.hold_left(plan, class, now)).then_some(pause).ok_or(End::HoldOver)
             }
@@ -234,12 +237,12 @@ impl Attempts {
             return Err(End::NoServerLeft);
         }
         let pause = self.schedule.pause(plan, class, now, random).ok_or(End::HoldOver)?;
-        // Normally the next round may try every server again. A rejected call remembers its tried servers while a healthy untried server is
-        // left, so that it rotates through the servers, one after each backoff.
+        // After this backoff, the call may normally try every server again. But if servers are rejecting it and a healthy one is still
+        // untried, keep the list of tried servers, so that the call moves on to a new server after each backoff.
         if !class.is_paced || left > Remaining::Healthy {
             self.servers.tried.clear();
         }
-        // Any follower may have been elected by the end of the pause.
+        // A server that refused the call as a follower may be the leader by the end of the backoff.
         self.servers.followers.clear();
         Ok(pause)
     }

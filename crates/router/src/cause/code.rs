@@ -79,7 +79,8 @@ impl Cause {
     /// Returns true if a middleware layer has rejected the caller or the request itself, so that every other server would reject it too.
     pub(crate) fn is_layers_answer(&self) -> bool {
         let status = FinalStatus { is_refusal: true, ..FinalStatus::new("", self.code()) };
-        // An undecodable argument is an exception: during a rolling upgrade, a newer server may be able to decode it.
+        // Most rejections of a bad request would recur on every server, but not one for an undecodable argument: during a rolling upgrade,
+        // a newer server may be able to decode it.
         let is_undecodable = status.code == Code::InvalidArgument
             && matches!(self, Self::Refused(_))
             && !self.message().trim_start_matches(REFUSED_PREFIX).starts_with(STATUS_PREFIX);
@@ -98,14 +99,15 @@ impl Cause {
                 known.map_or(Code::ResourceExhausted, |(_, code)| *code)
             }
             None if text.starts_with(OVERLOADED) => Code::ResourceExhausted,
-            // A text without the RPC system's prefix comes from this client: the server does not support the compact encoding, and the
-            // argument cannot be sent without it.
+            // Servers begin every rejection with `rpc: `. Any other text was made by this client, because the server supports only plain
+            // MessagePack and the argument can be sent only in the optional compact encoding.
             None if !text.starts_with(SYSTEM_PREFIX) => Code::InvalidArgument,
             None => Self::code_of_text(text, false),
         }
     }
 
-    /// Returns the code of a net/rpc server's error that is not marked as a refusal.
+    /// Maps the error text of a net/rpc response to a status code, for a response whose header does not flag the call as rejected before
+    /// its handler ran. `is_declared` means that the handler returned one of the method's typed errors.
     pub(crate) fn code_of_text(text: &str, is_declared: bool) -> Code {
         match text.strip_prefix(SYSTEM_PREFIX) {
             None if is_declared => Code::FailedPrecondition,

@@ -51,18 +51,20 @@ pub(crate) fn of_possible_proxy(status: Status) -> Status {
     marked(status, NoAnswerKind::PossibleProxy, true)
 }
 
-/// Returns true for a status from [`of_possible_proxy`].
+/// Returns true if this status was marked as an `UNAVAILABLE` that arrived before any response message, and so may come from a proxy rather
+/// than a handler.
 pub(crate) fn is_of_possible_proxy(status: &Status) -> bool {
     kind_of(status) == Some(NoAnswerKind::PossibleProxy)
 }
 
-/// Returns whether a handler may have run for the call that failed with this status. Returns `None` for an unmarked status, such as a
-/// handler's error.
+/// Returns whether a handler may have run for the call that failed with this status. Returns `None` if this crate has attached no such
+/// information, as for a handler's own error.
 pub fn may_have_run(status: &Status) -> Option<bool> {
     facts(status).map(|facts| facts.may_have_run)
 }
 
-/// Marks a status as not the handler's, and records whether a handler may have run.
+/// Records in a status that it did not come from the server's handler, as after a lost connection, and whether a handler may have run
+/// anyway.
 pub fn with_outcome(status: Status, may_have_run: bool) -> Status {
     let kind = kind_of(&status).unwrap_or(NoAnswerKind::Nothing);
     marked(status, kind, may_have_run)

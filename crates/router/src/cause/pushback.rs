@@ -10,7 +10,7 @@ use super::Cause;
 #[cfg_attr(not(feature = "grpc"), allow(dead_code, reason = "net/rpc has no pushback"))]
 pub(crate) enum Pushback {
     RetryAfter(Duration),
-    /// The server forbids a retry: the header's value is negative, or is not a number.
+    /// The server forbids a retry: the value of `grpc-retry-pushback-ms` is negative, or is not a number.
     DoNotRetry,
 }
 

@@ -30,7 +30,7 @@ const NOT_LEADING: [&str; 2] = ["node is not the leader", TRANSFERRING];
 const TRANSFERRING: &str = "leadership transfer in progress";
 
 /// The prefixes that Consul's methods for keys, transactions, prepared queries and sessions add to a Raft error. Each of these methods
-/// appends only one log entry.
+/// appends only one log entry, so if Raft rejected that entry, no part of the call was applied.
 const APPLY_FAILED: [&str; 2] = ["raft apply failed: ", "apply failed: "];
 
 static DENIALS: [WireText; 2] = [WireText::PERMISSION_DENIED, WireText::ACL_NOT_FOUND];
@@ -56,8 +56,8 @@ impl Cause {
         self.has_text(&WireText::NO_LEADER)
     }
 
-    /// Returns true if the server knows that the datacenter of the request is down. It probes that datacenter itself, so a retry within
-    /// the hold time would only delay the caller's failover.
+    /// Returns true if the called server says that the remote datacenter named in the request is down. That server already probes the
+    /// datacenter, so retrying the call would only delay the caller's failover to another datacenter.
     pub(crate) fn is_datacenter_down(&self) -> bool {
         self.has_text(&WireText::DATACENTER_NOT_AVAILABLE)
     }
@@ -105,8 +105,7 @@ impl Cause {
 
     /// Returns true if a server has rejected the call without applying it.
     ///
-    /// The error of a per-token rate limit is not among these texts and has no retry advice, so a call that exceeds that limit is not
-    /// retried.
+    /// The error of a per-token rate limit is deliberately left out, so that a call that exceeds that limit is not retried.
     pub(crate) fn is_rejection(&self) -> bool {
         NOT_APPLIED.iter().any(|known| self.has_text(known))
     }
@@ -159,7 +158,8 @@ pub fn is_denial(cause: &Cause) -> bool {
     original_text(cause).is_some_and(|text| DENIALS.iter().any(|denial| text.starts_with(denial.as_str())))
 }
 
-/// Returns true if the error shows that the call was not applied, and no policy retries it.
+/// Returns true if the error shows that the call was not applied and that retrying it soon is useless: an ACL denial, a datacenter that is
+/// down or unknown, or a token's rate limit.
 pub fn is_final_rejection(cause: &Cause) -> bool {
     is_denial(cause)
         || cause.is_datacenter_down()
@@ -174,8 +174,8 @@ pub(crate) fn is_transient(status: &tonic::Status) -> bool {
     let text = WireText::other(status.message().to_owned());
     match status.code() {
         _ if text == WireText::NO_SERVERS || token_limit::is_error(text.as_str().as_bytes()) => false,
-        // Retry only the server's rate limit. Only its text proves that no handler has run, which matters because this code is retried for
-        // writes too.
+        // `RESOURCE_EXHAUSTED` is retried for writes too, so retry it only with the exact message of the server's rate limiter. With any
+        // other message, a handler may have run.
         Code::ResourceExhausted => text == WireText::RATE_LIMITED,
         // `CANCELLED` and `INTERNAL` are the codes that a reset HTTP/2 stream produces.
         Code::Cancelled | Code::Internal | Code::DeadlineExceeded | Code::Unavailable => true,

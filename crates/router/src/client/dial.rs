@@ -1,4 +1,5 @@
-//! The dialler that a client's builder configures.
+//! Opens an RPC client's connections to its servers, with the protocol-selecting first byte and the TLS settings that were set on the
+//! client's builder.
 #[cfg(feature = "tls")]
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +29,8 @@ pub(super) struct PortDialler {
     pub(super) tls: Option<(Arc<ClientConfig>, ServerName<'static>)>,
 }
 
-/// Whether the TLS handshake is the first thing on a connection, or follows a plaintext type byte.
+/// Whether the TLS handshake is the first thing on a connection, or follows one plaintext byte that tells a multi-protocol port to expect
+/// TLS.
 #[derive(Clone, Copy)]
 #[cfg_attr(not(feature = "tls"), expect(dead_code, reason = "only the settings of TLS choose it"))]
 pub(super) enum TlsStart {

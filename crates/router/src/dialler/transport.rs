@@ -11,7 +11,8 @@ use proconsul_tls::{Outgoing, Tls};
 
 use crate::{DIAL_TIMEOUT, Dialler, Io};
 
-/// How to dial Consul's server port: in plaintext, or with TLS that is started by a type byte or selected by ALPN.
+/// How to dial Consul's server port: in plaintext, with TLS after one plaintext byte that announces it, or with TLS from the start and the
+/// protocol chosen by ALPN.
 ///
 /// The certificates are read at every connection, so that reloaded files are used from the next one on.
 #[derive(Clone)]
@@ -35,7 +36,8 @@ pub enum Transport {
         /// The servers' datacenter.
         datacenter: String,
     },
-    /// Dials as the given `Via` says (in plaintext, or with one TLS configuration), whichever protocol the connection will carry.
+    /// Dials every connection in one fixed way, in plaintext or with one ready-made TLS configuration, whichever protocol the connection
+    /// will carry.
     Via(Via),
 }
 

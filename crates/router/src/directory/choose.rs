@@ -1,4 +1,4 @@
-//! Chooses the server for an attempt, by running the [picker](crate::picker)'s four stages over the directory's server lists.
+//! Chooses the server for an attempt from the known servers in four stages: traffic split, failover priority, health, load balancing.
 use std::{sync::Arc, time::Instant};
 
 use fastrand::Rng;
@@ -15,13 +15,14 @@ use crate::picker::{
     split::{self, Readiness},
 };
 
-/// 2^64 divided by the golden ratio. Each call advances by this step the number that selects its failover priority.
+/// 2^64 divided by the golden ratio. A counter advances by this with each call, and its value decides which failover priority gets the
+/// call.
 ///
 /// The multiples of this step cover `u64` evenly, so even a few calls are divided according to the priorities' shares.
 const GOLDEN_STEP: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// Number of low bits that are dropped from the `u64` that selects a call's failover priority, so that the call can store it as a `u16` for
-/// its retries.
+/// Failover priorities share the calls by ranges of a `u64` drawn for each call. Dropping this many low bits lets the call keep that number
+/// as a `u16` for its retries.
 const POINT_SHIFT: u32 = u64::BITS - u16::BITS;
 
 /// The requirements and the history of a call, from which the server of its next attempt is chosen.
@@ -33,13 +34,13 @@ pub(crate) struct Choice<'a> {
     pub(crate) is_sticky: bool,
     /// The call is a watch, such as a blocking query, which waits at the server until something changes.
     pub(crate) is_watch: bool,
-    /// A server counts as healthy if its only defect is an overdue ping or dial.
+    /// A server counts as healthy even if it is late to answer a ping or to accept a connection, provided that nothing else is wrong.
     pub(crate) ignores_suspicion: bool,
-    /// The call is an ordered write. It goes to the first server, healthy or not, unless it has failed there and no earlier write pins the
-    /// list to that server.
+    /// The call is a write that must not overtake earlier writes, so it goes to the first server of the list, healthy or not. It moves on
+    /// if that server was replaced, or if it has failed there and no earlier write may still be pending there.
     pub(crate) keeps_first_server: bool,
-    /// Prefer an unresponsive server to the servers that this call has failed to reach, which are dialled too rarely for their circuit
-    /// breakers to open.
+    /// Prefer a server that is merely slow to answer pings to those that this call could not reach, even if their circuit breakers are
+    /// still closed.
     pub(crate) waits_out_silence: bool,
     pub(crate) key: Option<u64>,
     /// The name of the net/rpc or gRPC method, or an empty string.
@@ -50,7 +51,7 @@ pub(crate) struct Choice<'a> {
     pub(crate) group: usize,
     /// The index of the traffic split that [`Directory::assign_split`] has assigned the call to.
     pub(crate) split: Option<usize>,
-    /// The [number](Directory::last_point) that selected the failover priority of the call's first attempt. Retries reuse it.
+    /// The number by which the call's first attempt was assigned to one of the failover priorities. Retries reuse it, to get the same one.
     pub(crate) point: Option<u16>,
     /// Servers that the call has tried.
     pub(crate) avoid: &'a [ServerId],
@@ -66,13 +67,14 @@ pub(crate) struct Choice<'a> {
     /// The server that is presumed to be the leader, if only the leader accepts the call's method. The directory fills this in from its
     /// cache of leaders.
     pub(crate) leader: Option<ServerId>,
-    /// Servers with an overdue ping or dial must not get this attempt.
+    /// Servers that are late to answer a ping or to accept a connection must not be chosen.
     pub(crate) skips_suspected: bool,
     /// If set, the call needs a server that is already connected with this protocol. If `None`, each attempt dials by itself.
     pub(crate) protocol: Option<Protocol>,
-    /// When the call began to wait for a connected server. A server whose dial has failed since then is not waited for again.
+    /// When the call began to wait for a connection. A server whose dial has failed since then is skipped, even after its reconnect
+    /// backoff.
     pub(crate) waits_since: Option<Instant>,
-    /// The directory's rule for choosing a server. The directory, and not the caller, fills in this field and the next two.
+    /// The rule for choosing a server. `Directory::with_settings` fills in `order`, `has_breaker` and `fails_fast`, and not the caller.
     pub(crate) order: Order,
     /// Circuit breakers are enabled, so a server that has failed several times in a row is avoided.
     pub(crate) has_breaker: bool,
@@ -196,7 +198,7 @@ impl Directory {
             match if is_fixed { None } else { list.select_ready(selected, &mut balancing, choice, now) } {
                 Some(instead) => (selected, passed_over) = instead,
                 None => {
-                    // A custom balancer might not accept whichever server connects first, so the call waits for the balancer's choice.
+                    // The user's balancer chose a server that is not connected. Wait for that one, as the balancer might reject any other.
                     let is_users_choice =
                         fitness < Fitness::Suspected && own_balancer.is_some() && balance != Balance::StickyWrites;
                     let is_fixed = is_fixed || is_users_choice;
@@ -232,8 +234,8 @@ impl Directory {
     ) -> Unready {
         let lists = &self.datacenters[datacenter];
         let (list, chosen) = (&lists[list_at], &lists[list_at].servers[server_at]);
-        // The call waits for the servers of its own priority. Only if none is usable does it take the first server to connect in its
-        // route's group of splits, or in its own split if that split never hands over its calls.
+        // If the chosen failover priority has a usable server, wait for its servers only. Otherwise take the first server to connect in any
+        // traffic split that the call's routing rule allows, or in the call's own split if that split must not fail over.
         let may_take = |at: &usize| match lists[*at].split {
             _ if fitness < Fitness::Suspected => *at == list_at,
             split if self.error_of_split(choice.split).is_some() => split == list.split,
@@ -268,7 +270,7 @@ impl Directory {
         Choice { order, has_breaker, fails_fast, is_sticky: is_sticky || choice.is_sticky, ..choice }
     }
 
-    /// Returns the split that the call was assigned to, if that split is still usable and belongs to the call's route.
+    /// Returns the call's assigned traffic split (such as a canary subset), if it is still usable and the call's routing rule includes it.
     fn usable_split(&self, choice: Choice<'_>, now: Instant) -> Option<usize> {
         let split = choice.split.filter(|at| self.splits.group_of(*at) == choice.group);
         split.filter(|at| self.readiness(*at, choice, now) == Readiness::Usable)
@@ -292,11 +294,11 @@ impl Directory {
         readiness
     }
 
-    /// Returns the number, a fraction of 2^64, that selects a call's failover priority. The priorities' shares divide the range of this
-    /// "point" among them.
+    /// Returns the number that assigns a call to a failover priority. Each priority owns a part of the `u64` range, sized by its share of
+    /// the calls.
     ///
-    /// Calls with the same key, and a client's sticky calls, always get the same point, so they do not alternate between a target and its
-    /// failover.
+    /// Calls with the same hash key, and calls that stick to one server, always get the same number, so they do not alternate between
+    /// priorities.
     fn priority_point(&mut self, choice: Choice<'_>) -> Option<u64> {
         let split = self.splits.all.get_mut(choice.split?)?;
         Some(match (choice.key, balance_for(self.balance, choice)) {
@@ -310,10 +312,11 @@ impl Directory {
         })
     }
 
-    /// Returns the high bits of the number (the "point") that selected the failover priority of a split's latest call. That call reuses the
-    /// number for its retries.
+    /// Returns the high bits of the number that assigned this traffic split's latest call to a failover priority, for reuse by that call's
+    /// retries.
     ///
-    /// If retries drew new points, the sequence would advance further after a failing priority, which would distort the priorities' shares.
+    /// The numbers come from an evenly spread sequence. If retries drew from it too, a failing priority would distort the shares of first
+    /// attempts.
     pub(crate) fn last_point(&self, split: usize) -> u16 {
         self.splits.all.get(split).map_or(0, |split| (split.point >> POINT_SHIFT) as u16)
     }
@@ -329,13 +332,14 @@ fn best_list<'l>(
         .filter(|(_, list)| choice.order == Order::Balanced || !list.is_offline)
         .filter_map(|(at, list)| Some((at, list.best_fitness(choice, now)?)));
     match choice.order {
-        // Consul uses the first area that is online and has a server.
+        // Consul uses the list of the first gossip pool (LAN or WAN) that is online and has a server.
         Order::Consul => rated.next(),
         Order::Balanced => rated.min_by_key(|(_, fitness)| *fitness),
     }
 }
 
-/// Returns the balancing policy for one call. A result of `StickyWrites` means that this call is sticky, whether or not it is a write.
+/// Returns the balancing policy for one call. `StickyWrites` means that the call, even a read, stays with the same server as earlier such
+/// calls.
 fn balance_for(of_list: Option<Balance>, choice: Choice<'_>) -> Balance {
     match of_list {
         None if choice.order == Order::Balanced && choice.any_server && !choice.is_sticky => Balance::LatencyAndLoad,
@@ -347,7 +351,8 @@ fn balance_for(of_list: Option<Balance>, choice: Choice<'_>) -> Balance {
 }
 
 impl ServerList {
-    /// Counts this priority's usable servers. A server at which the call has failed is not counted, so that a retry can fail over.
+    /// Counts the usable servers of this list, which is one failover priority. Those at which the call has failed do not count, so a retry
+    /// can fail over.
     pub(super) fn capacity(&self, choice: Choice<'_>, now: Instant) -> Capacity {
         let rated = self.rated(Choice { answered: &[], ..choice }, now);
         let unusable = rated.filter(|(_, fitness)| !fitness.is_usable() || !fitness.is_untried()).count();
@@ -357,7 +362,8 @@ impl ServerList {
         Capacity { usable, all: self.servers.len().saturating_add(self.unhealthy) }
     }
 
-    /// Returns the servers that a call may go to: this client's subset, or the whole list if all clients must choose alike.
+    /// Returns the servers that a call may go to. Of a very long list, that is this client's random [`SERVERS_MAX`], unless a hash key or a
+    /// fixed order must lead every client to the same server.
     fn candidates(&self, choice: Choice<'_>) -> &[Listed] {
         match self.servers.len() > SERVERS_MAX && !self.has_fixed_order(choice) {
             true => &self.servers[..SERVERS_MAX],
@@ -365,8 +371,8 @@ impl ServerList {
         }
     }
 
-    /// Returns true if the call has a key or the policy is `FirstListed`. Only the servers' health, never their load, changes such a
-    /// choice.
+    /// Returns true if the server is chosen by the call's hash key or by list order (`FirstListed`), so that only health matters, and not
+    /// load.
     fn has_fixed_order(&self, choice: Choice<'_>) -> bool {
         choice.key.is_some() || self.balance == Some(Balance::FirstListed)
     }
@@ -391,7 +397,7 @@ impl ServerList {
         self.candidates(choice).iter().map(fitness_of).enumerate()
     }
 
-    /// Returns the best health rank in the list. The search stops at the first healthy, untried server.
+    /// Returns how suitable the list's best server is for this call. The search stops at a healthy server that the call has not tried yet.
     fn best_fitness(&self, choice: Choice<'_>, now: Instant) -> Option<Fitness> {
         let mut best = None;
         for (_, fitness) in self.rated(choice, now) {
@@ -444,7 +450,7 @@ impl ServerList {
         let positions = self.fittest(*fitness, choice, worst, now);
         let mut servers = positions.clone().map(|at| self.servers[at].as_candidate(at, now));
         let server = match (choice.key, *balance, *own_balancer) {
-            // All candidates are failing, so take the server whose next probe is due first.
+            // Every eligible server is failing, so take the one whose circuit breaker is due to test it again first.
             _ if *fitness >= Fitness::LeftOut => positions.min_by_key(|at| self.servers[*at].health.trial_at())?,
             (Some(key), ..) => balancer::by_key(key, servers)?.position,
             (None, Balance::StickyWrites | Balance::FirstListed, _) => servers.next()?.position,
@@ -475,10 +481,10 @@ impl ServerList {
         self.has_fixed_order(choice) || balance == Balance::StickyWrites && self.sticky == Some(self.servers[at].id)
     }
 
-    /// Chooses a connected server because the balancer's choice is not connected. Also returns the skipped idle server that should be
-    /// dialled.
+    /// Chooses a connected server because the balancer's choice is not connected. Also returns an unconnected server to dial for later
+    /// calls.
     ///
-    /// A server keeps its round-robin turn until it is connected. So while it is connecting, the next idle server in the round is dialled.
+    /// Round robin does not move past a server until it is connected. So while that one is connecting, the next unconnected one is dialled.
     fn select_ready(
         &self,
         unready: Selected,
@@ -504,22 +510,24 @@ impl ServerList {
     fn take(&mut self, selected: Selected, balance: Balance, choice: Choice<'_>, now: Instant) -> &mut Listed {
         let Selected { server: mut at, turn_of } = selected;
         self.count_attempt(at, choice.method, now);
-        // A call that must go to the leader does not use up the leader's round-robin turn. Otherwise round robin would skip the leader for
-        // the calls of other methods.
+        // A leader-only call does not advance the round robin, which would otherwise skip the leader for the calls that any server can
+        // take.
         if let Some(at) = turn_of.filter(|_| !choice.needs_leader) {
             self.servers[at].turn.take(&mut self.clock);
             self.count_inherited_turn(at);
         }
         if choice.key.is_none() && balance == Balance::StickyWrites {
-            // The chosen server becomes first if sticky calls have no server yet, or if their server has a failed dial, is not serving,
-            // lacks the leader or has the weight 0. A server that is only suspected stays first, so the calls return to it.
+            // Calls that stick to one server use the first of the list. Move the chosen server there if they have no server yet, or if
+            // theirs has a failed dial, is not serving, is cut off from the Raft leader or has the weight 0. One that is only late to
+            // answer a ping stays first, so the calls return to it.
             let first = &self.servers[0];
             let has_no_server =
                 choice.protocol.is_some() && (self.sticky != Some(first.id) || first.health.dial_pause.is_some());
             if has_no_server || !first.is_serving(choice.method) || first.is_behind || first.turn.weight == 0 {
                 self.active().rotate_left(std::mem::take(&mut at));
             } else if at > 1 && choice.protocol.is_some() {
-                // Move the substitute to the second position, so that it keeps the calls even if a server before it connects later.
+                // The first server is skipped for the moment. Put its stand-in second, so that calls stay with it even if others connect
+                // later.
                 self.servers[1..=std::mem::replace(&mut at, 1)].rotate_right(1);
             }
             self.sticky = Some(self.servers[0].id);

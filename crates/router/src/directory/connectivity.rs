@@ -48,11 +48,11 @@ pub(crate) enum Connectivity {
     Failed,
 }
 
-/// A function that returns false once a connection accepts no new calls. It runs under the directory's lock, and must not keep the
+/// A function that returns false once a connection accepts no new calls. It runs while the server lists are locked, and must not keep the
 /// connection open.
 pub(crate) type IsOpen = Box<dyn Fn() -> bool + Send + Sync>;
 
-/// The sequence number of a dial. A directory numbers its dials in the order in which they begin.
+/// The sequence number of a connection attempt. A client numbers its attempts to all its servers in the order in which they begin.
 pub(crate) type DialNumber = u64;
 
 /// The state of the latest dial to a server for one protocol. It is `None` before the first dial, and after a failed dial.
@@ -67,7 +67,7 @@ pub(crate) enum Subchannel {
 /// The servers that may be dialled for a call that waits for a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum DialScope {
-    /// Only this server, because the call must go there, for example because of its key.
+    /// Dial only this server, because the waiting call can use no other, for example because its hash key maps to this server.
     Server(ServerId),
     /// The servers of the lists with these indexes. The second field limits how many servers of each list are included.
     Lists(Vec<usize>, usize),
@@ -84,14 +84,15 @@ pub(crate) struct Unready {
     ///
     /// This is the last of the candidate servers, so that a call is not woken by each failed dial in a long list.
     pub(crate) awaited: Option<ServerId>,
-    /// A server whose dial has failed. That dial's error explains why the call has to wait.
+    /// A server that could not be connected to. Its dial error is reported as the reason why the RPC is still waiting for a connection.
     pub(crate) failed: Option<ServerId>,
 }
 
 /// A snapshot of how far the dials to the servers of a [`DialScope`] have got.
 #[derive(Debug, Default)]
 pub(crate) struct DialProgress {
-    /// Number of servers that are connecting or connected, counting only dials from the requested dial number onwards.
+    /// Number of servers that are connecting or connected. Dials that began before the sequence number `first`, which was passed to
+    /// `dial_progress`, are not counted.
     pub(crate) dialled: usize,
     /// The server to dial next: the first idle server without a failed dial, or else the idle server whose backoff ended first.
     pub(crate) next: Option<ServerId>,
@@ -144,7 +145,8 @@ impl Listed {
 }
 
 impl Directory {
-    /// Returns a dial scope that covers all server lists of a datacenter.
+    /// Returns the set of servers that may be dialled when any server of the datacenter will do. It covers all its server lists, each cut
+    /// to [`SERVERS_MAX`] servers unless their order is fixed.
     pub(crate) fn scope_of_all(&self, datacenter: &str) -> DialScope {
         let lists = self.datacenters.get(datacenter).map_or(0, Vec::len);
         DialScope::Lists((0..lists).collect(), if self.has_fixed_order() { usize::MAX } else { SERVERS_MAX })
@@ -168,8 +170,8 @@ impl Directory {
         self.dials
     }
 
-    /// Returns how many servers of `scope` are connecting or connected through dials numbered `first` or later, and which server to dial
-    /// next.
+    /// Returns how many servers of `scope` are connecting or connected, and which server to dial next. Each dial has a sequence number, and
+    /// those below `first` are not counted, so that a caller can ignore dials that began before it started waiting.
     pub(crate) fn dial_progress(
         &self,
         datacenter: &str,
@@ -222,7 +224,7 @@ impl Directory {
 
     /// Marks an idle server as connecting, or returns `None` if it is not idle.
     ///
-    /// Returns the server and, if it has lost a connection, the number of the dial that made that connection.
+    /// Returns the server and, if its previous connection has closed, the sequence number of the dial that had opened that connection.
     pub(crate) fn begin_dial(
         &mut self,
         datacenter: &str,

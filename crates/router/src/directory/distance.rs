@@ -6,7 +6,7 @@ use proconsul_members::Coordinate;
 use super::Directory;
 use crate::{Area, directory::ServerList};
 
-/// Coordinates of a datacenter's servers in one area.
+/// The network coordinates of a datacenter's servers in one gossip pool (LAN or WAN), from which round-trip times are estimated.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DatacenterMap {
     /// The name of the datacenter.

@@ -25,8 +25,8 @@ use crate::status::{Code, FinalStatus};
 const EJECTION_TIME: Duration = Duration::from_secs(10);
 /// Longest ejection, as in gRFC A50.
 const EJECTION_TIME_MAX: Duration = Duration::from_secs(300);
-/// A server that is marked as unavailable, or as lacking a method, gets a probe call after this number of calls multiplied by the number of
-/// servers in its list.
+/// A server that calls avoid, because it was unavailable or lacked a method, still gets an occasional call to test whether it has
+/// recovered. That is one call in this number times the number of servers.
 const TRIAL_AFTER_ROUNDS: u64 = 16;
 /// Weight of each call in a server's fault rate, the moving average that outlier detection uses. Six consecutive faults raise the rate from
 /// zero to above [`RATE_GAP_MAX`].
@@ -35,8 +35,8 @@ const FAULT_WEIGHT: f64 = 0.125;
 const RATE_GAP_MAX: f64 = 0.5;
 /// Number of consecutive "unavailable" responses after which sticky calls, which all go to one server, move to another server.
 const UNAVAILABLE_MAX: u8 = 2;
-/// Number of consecutive "unavailable" responses, from an outlier that may be a proxy, after which even calls with a key or under
-/// `FirstListed` avoid it.
+/// After this many consecutive `UNAVAILABLE` responses, an ejected server is taken for a proxy whose backend is down. Then even the calls
+/// that are tied to it, by their hash key or by a fixed server order, go elsewhere.
 ///
 /// A working server that fails three calls in ten has such a run once in 20,000 calls.
 const PROXY_FAILURES_MAX: u8 = 8;
@@ -74,7 +74,8 @@ pub(crate) enum StatusOrigin {
 }
 
 impl StatusOrigin {
-    /// Returns the origin of a server's response with this code.
+    /// Classifies a response that a server has sent: `UNAVAILABLE` and `RESOURCE_EXHAUSTED` mean that the server is busy, and other codes
+    /// say nothing about it.
     pub(crate) fn of_response(code: Code) -> Self {
         if matches!(code, Code::Unavailable | Code::ResourceExhausted) { Self::BusyServer } else { Self::Other }
     }
@@ -84,14 +85,15 @@ impl StatusOrigin {
     }
 }
 
-/// How a call chooses its server. This decides which of a server's marks (outlier, unavailable, missing method) divert the call.
+/// How a call chooses its server. This decides which of a server's problems (ejection as an outlier, being unavailable, lacking the method)
+/// make the call go to another server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SelectionMode {
     /// The call is load balanced.
     Spread,
-    /// The call goes to the same server as the client's other sticky calls.
+    /// The call is not load balanced. It stays with the one server that this client uses for all such calls, until that server fails.
     Sticky,
-    /// The call's key, or the policy `FirstListed`, determines the server.
+    /// The server is determined by the call's hash key, or by the order of the list under the policy `FirstListed`.
     Fixed,
 }
 
@@ -132,7 +134,7 @@ pub(crate) struct Faults {
     is_latest_a_fault: bool,
     /// Time at which the latest call has finished.
     finished_at: Option<Instant>,
-    /// True if an attempt has begun since `finished_at`.
+    /// True if an attempt has begun at this server since its latest call finished, so that its recorded fault rate may be out of date.
     owes_result: bool,
     pub(super) outlier: Option<Outlier>,
     /// Time of the latest lost connection that has counted as a fault.
@@ -143,8 +145,8 @@ pub(crate) struct Faults {
     given_up: Option<GivenUpCalls>,
     pub(super) unavailable_since: Option<Instant>,
     pub(super) missing_methods: Vec<MissingMethod>,
-    /// If the server is marked as unavailable, it gets a probe call once the list's attempt counter reaches this value. Each attempt at
-    /// this server raises the value.
+    /// While calls avoid this server as unavailable, it gets one call to test its recovery when the total number of attempts at all servers
+    /// of its list reaches this value. Each attempt at this server moves the value ahead again.
     trial_at: u64,
 }
 
@@ -190,7 +192,8 @@ struct GivenUpCalls {
     count: u8,
     first_began: Instant,
     first_ended: Instant,
-    /// True if these calls are numerous and spread out enough to suggest that the server hangs, so that sticky calls should avoid it.
+    /// True if the timed-out and cancelled calls are numerous and spread out enough to suggest that the server hangs. Calls that normally
+    /// stay with one server then avoid it.
     shows_hang: bool,
 }
 
@@ -217,8 +220,8 @@ impl Listed {
 }
 
 impl Faults {
-    /// Records that the attempt that started at `began` has a response or has ended. If it was an outlier's probe call, the next probe may
-    /// begin.
+    /// Records that the attempt that started at `began` has a response or has ended. If it was the single test call that a server gets when
+    /// its outlier ejection expires, the server may get another.
     pub(super) fn end_trial(&mut self, began: Instant) {
         if let Some(outlier) = &mut self.outlier {
             outlier.trial.take_if(|trial| *trial == began);
@@ -246,10 +249,11 @@ impl Faults {
         self.unavailable_since = is_marked.then(|| self.unavailable_since.unwrap_or(now));
     }
 
-    /// Updates the counters that decide whether sticky calls avoid this server.
+    /// Updates the counts of consecutive `UNAVAILABLE` responses and timeouts. They decide when the calls that normally stay with one
+    /// server (sticky calls) leave this one.
     ///
-    /// Any status that is not a fault ends a run of `UNAVAILABLE`. Only a success ends a run of timeouts, because a server whose storage
-    /// hangs may still reject bad requests at once.
+    /// Any other status that is not the server's fault ends a run of `UNAVAILABLE`. Only a success ends a run of timeouts, because a server
+    /// whose storage hangs may still reject bad requests at once.
     fn count_for_sticky_calls(
         &mut self,
         code: Code,
@@ -288,8 +292,8 @@ impl Faults {
 impl Directory {
     /// Records that the caller has cancelled a unary call that had no response yet.
     ///
-    /// The caller may have applied a timeout of its own. As that is only a guess, it affects only sticky calls, and never makes the server
-    /// an outlier.
+    /// The caller may have cancelled because its own timeout expired, which would suggest that the server hangs. That is uncertain, so it
+    /// can only divert the calls that normally stay with one server, and never ejects the server as an outlier.
     pub(crate) fn gave_up(&mut self, pick: &Pick, timeout: &FinalStatus<'_>, now: Instant) -> Option<FaultChange> {
         if !self.is_server_fault(timeout) {
             return None;
@@ -307,8 +311,8 @@ impl ServerList {
         TRIAL_AFTER_ROUNDS * self.active().len() as u64
     }
 
-    /// Counts an attempt at the server in this position. Probe calls are scheduled by the number of attempts, so this brings the other
-    /// servers' probes closer.
+    /// Counts an attempt at the server with the index `at`. A server that calls avoid gets a test call after a certain number of attempts
+    /// at other servers, so this also advances those countdowns.
     pub(super) fn count_attempt(&mut self, at: usize, method: &str, now: Instant) {
         self.calls += 1;
         let trial_at = self.calls + self.calls_between_trials();
@@ -325,11 +329,12 @@ impl ServerList {
         }
     }
 
-    /// Records that the server in this position has taken a round-robin turn, which came early if outliers are being skipped.
+    /// Records that round robin has chosen the server with the index `at`, for a call that may have been meant for a server that is ejected
+    /// as an outlier.
     ///
-    /// A failing server must not keep such extra turns, or it would get more calls than under plain round robin. But a server that hangs
-    /// shows its fault only later. So the extra turns are recorded as a debt. A call that finishes without a fault cancels the debt, and a
-    /// fault postpones the server's next turn by that much.
+    /// A server that is failing too must not take over those calls, or it would get more than under plain round robin. But a server that
+    /// hangs shows its failure only later. So the extra share is recorded: a call that ends well clears the record, and a server error
+    /// makes round robin skip the server for that share.
     pub(super) fn count_inherited_turn(&mut self, at: usize) {
         let id = self.servers[at].id;
         let mut weight_of = |counts: &dyn Fn(&Listed) -> bool| -> u64 {
@@ -348,8 +353,8 @@ impl ServerList {
         }
     }
 
-    /// Updates the server's load and outlier detection state with a finished attempt. `is_unavailable` means that the status counts towards
-    /// moving sticky calls to another server.
+    /// Updates the server's load and outlier detection state with a finished attempt. `is_unavailable` means that the status says that the
+    /// server cannot take calls; a run of those diverts the calls that normally stay with one server.
     pub(crate) fn count_finished(
         &mut self,
         &Pick { id, began, .. }: &Pick,
@@ -372,7 +377,8 @@ impl ServerList {
         }
         let previous_result = listed.faults.finished_at.replace(now);
         listed.faults.owes_result = false;
-        // A rejection such as a permission error happens before any handler runs, so it shows neither a fault nor that the handlers work.
+        // Ignore a rejection such as a permission error. No handler ran, so it is evidence neither that the server is failing nor that it
+        // is healthy.
         if status.is_refusal && !is_fault && !is_unavailable {
             return None;
         }
@@ -428,11 +434,12 @@ impl ServerList {
     /// fault rate. So a server with an unfinished attempt is part of the baseline only if it has finished a call since the failing server's
     /// `previous_result`.
     fn compare_rates(&mut self, id: ServerId, previous_result: Option<Instant>, now: Instant) -> bool {
-        // Consul's calls all have a timeout, so a hanging server soon has faults too, and its results need not be checked for recency.
+        // Old results are left out of the comparison only for an application's own service, whose calls may hang for ever. Calls to Consul
+        // all have a timeout, so a hanging Consul server's error rate soon rises by itself.
         let recent_since = previous_result.filter(|_| self.balance.is_some());
         let siblings = self.active().iter().filter(|listed| listed.takes_calls());
-        // A server without any result counts as faultless if it is idle. If its first calls are still in flight it may be hanging, so it is
-        // ignored.
+        // A server that has not finished any call yet counts as having an error rate of 0 if it is idle. If its first calls are still in
+        // flight it may be hanging, so it is ignored.
         let rate_of = |listed: &Listed| listed.faults.rate.or((listed.load.in_flight == 0).then_some(0.0));
         let best = siblings.clone().filter_map(rate_of).fold(1.0, f64::min);
         let recent = siblings.filter(|listed| !listed.faults.owes_result || listed.faults.finished_at >= recent_since);
@@ -452,7 +459,7 @@ impl ServerList {
     }
 
     /// Marks a server as unavailable because it rejected a call that another server then accepted. One such rejection is enough to divert
-    /// sticky calls.
+    /// the calls that normally stay with one server.
     pub(crate) fn refused_alone(&mut self, id: ServerId, now: Instant) {
         if let Some(listed) = self.by_id(id) {
             listed.faults.unavailable_in_a_row = UNAVAILABLE_MAX;
@@ -460,10 +467,11 @@ impl ServerList {
         }
     }
 
-    /// Moves the sticky calls permanently away from an unavailable first server, because another server, which was not unavailable, has
-    /// responded without a fault.
+    /// If the list's first server is marked as unavailable, moves it out of that position, because the server `answering` has just shown
+    /// that it works. Calls that stay with one server use the first, so they switch for good. Nothing moves under `FirstListed`, or in a
+    /// list that keeps writes in order.
     ///
-    /// Until then the first server keeps its position and is only avoided, so sticky calls return to it after an outage of all servers.
+    /// Until then the first server keeps its position and is only avoided, so those calls return to it after an outage of all servers.
     fn leave_unavailable_server(&mut self, answering: ServerId) {
         if let Some(first) = self.servers.first()
             && first.id != answering

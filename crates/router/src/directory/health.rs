@@ -95,7 +95,7 @@ struct Breaker {
     /// When the next probe (a ping) is due. If no ping has been sent one further `pause` after that, an ordinary call is let through as the
     /// probe.
     trial_at: Instant,
-    /// True while a probe is in flight.
+    /// True while a test call or ping, whose response would close this circuit breaker, is in flight.
     is_on_trial: bool,
 }
 
@@ -144,7 +144,8 @@ impl Health {
         }
     }
 
-    /// Clears the suspicion and the current run of failures, because the server has responded or gossip has heard from it.
+    /// Stops regarding the server as unresponsive, and forgets its current run of failures, because it has responded or gossip has heard
+    /// from it.
     pub(crate) fn forget_silence(&mut self) {
         self.is_suspected = false;
         self.failing = None;
@@ -196,8 +197,8 @@ impl Health {
 
     /// Records the failure of a dial that was made because calls need the server.
     ///
-    /// The dial takes the place of a probe, but resets the delay between probes to its minimum. So after an outage of all servers, the
-    /// other servers are back in use within seconds of the first.
+    /// An open circuit breaker normally tests its server with pings at growing intervals. The failed dial counts as such a test, but resets
+    /// the interval to its minimum. So after an outage of all servers, the other servers are back in use within seconds of the first.
     pub(crate) fn dial_failed(&mut self, is_refused: bool, now: Instant) {
         self.end(AttemptOutcome::Failed, now, false, now);
         if is_refused {

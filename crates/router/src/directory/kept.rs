@@ -18,11 +18,12 @@ const KEPT_SERVERS_MAX: usize = 32;
 /// A client's recent activity, which decides for which protocols it keeps connections open.
 #[derive(Debug)]
 pub(crate) struct Demand {
-    /// For each protocol, whether the client has load balanced a call, or waited for a connection, since it was last idle.
+    /// For each protocol, whether the client should connect to several servers in advance. It becomes true when a call is load balanced or
+    /// the program waits for a connection, and false after a period without any call.
     is_balancing: [bool; Protocol::ALL.len()],
     /// The latest time at which a call of any kind was in flight.
     used_at: Option<Instant>,
-    /// The seed that selects which servers of a long list stay connected.
+    /// The seed that selects which servers stay connected if there are more than [`KEPT_SERVERS_MAX`].
     seed: u64,
 }
 
@@ -81,7 +82,8 @@ impl Directory {
             let servers = lists.iter().flat_map(|list| list.servers.iter().take(SERVERS_MAX));
             let mut servers: Vec<_> = servers.filter(|listed| listed.turn.weight > 0).collect();
             servers.sort_by_key(|listed| rank(listed));
-            // A server has one entry for each priority that lists it. Those entries share a connection, so they count as one server.
+            // The same server appears once for each failover priority (tier of servers) that includes it. Those entries share a connection,
+            // so they count as one server.
             let records = servers.chunk_by(|one, next| rank(one) == rank(next)).take(KEPT_SERVERS_MAX).flatten();
             kept.extend(records.map(|listed| KeptServer {
                 peer: Arc::clone(&listed.peer),
@@ -94,7 +96,8 @@ impl Directory {
         kept
     }
 
-    /// Returns the server lists (one for each priority of each split) that currently get a share of the balanced calls.
+    /// Returns the server lists that currently get a share of the load-balanced calls. There is one list for each failover priority of each
+    /// traffic split, and standby priorities get no calls while the preferred ones are healthy.
     fn lists_with_calls<'l>(&self, lists: &'l [ServerList], protocol: Protocol, now: Instant) -> Vec<&'l ServerList> {
         if self.splits.all.is_empty() {
             return lists.iter().collect();
