@@ -54,7 +54,7 @@ impl<T: serde::Serialize + ?Sized> Encode for T {
         if is_of_consul::<T>() {
             return Ok(false);
         }
-        Ok(proconsul_compact::encode_into(out, self)? == proconsul_compact::Outcome::Written)
+        Ok(proconsul_compact::encode_into(out, self)? == proconsul_compact::EncodeVerdict::Written)
     }
 
     fn check_no_null_some(&self) -> Result<(), EncodeError> {
