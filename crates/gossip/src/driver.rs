@@ -282,9 +282,9 @@ impl Driver {
 
     /// Handles the received packet, and any further packets that are waiting in the socket.
     fn receive(&self, received: io::Result<(usize, SocketAddr)>, packet: &mut [u8]) {
-        let mut received = received;
+        let mut first = Some(received);
         for _ in 0..PACKETS_AT_ONCE {
-            match received {
+            match first.take().unwrap_or_else(|| self.shared.sockets.try_receive(packet)) {
                 Ok((length, from)) => {
                     self.shared.counters.udp_received_bytes.fetch_add(length as u64, Relaxed);
                     self.shared.serf.lock().receive_packet(listen::canonical(from), &packet[..length], Instant::now());
@@ -293,7 +293,6 @@ impl Driver {
                 // Some systems report here that an earlier packet was sent to a closed port.
                 Err(error) => return tracing::trace!(%error, "no packet"),
             }
-            received = self.shared.sockets.try_receive(packet);
         }
     }
 

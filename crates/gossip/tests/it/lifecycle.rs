@@ -1,10 +1,10 @@
 //! Starting and stopping a member on real sockets.
-use std::{net::SocketAddr, time::Duration};
+use std::{net::SocketAddr, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use proconsul_gossip::{
     Config, Event, EventError, KeyOperation, Pool, PoolError, PoolOptions, QueryError, QueryOptions, SerfConfig, Tags,
 };
-use proconsul_testkit::PATIENCE;
+use proconsul_testkit::{PATIENCE, until};
 use tokio::{io::AsyncReadExt, net::TcpListener, sync::mpsc::Receiver, time::timeout};
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -94,4 +94,17 @@ async fn a_shutdown_ends_waiting_commands_and_fails_later_ones() {
     timeout(PATIENCE, commands()).await.unwrap();
     assert_eq!(pool.fire_event("deploy", b"", false), Err(EventError::ShutDown));
     timeout(PATIENCE, async { while events.recv().await.is_some() {} }).await.unwrap();
+}
+
+/// The runtime has one thread, so all packets wait in the socket before the member reads the first one.
+#[tokio::test]
+async fn a_member_handles_every_packet_of_a_backlog() {
+    const PACKETS: u64 = 100;
+    let (member, _events) = start("a", any_port()).await.unwrap();
+    let sender = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    for _ in 0..PACKETS {
+        sender.send_to(&[0xff], member.address()).unwrap();
+    }
+    let received = || member.counters().udp_received_bytes.load(Relaxed);
+    until("all packets", async || received() == PACKETS).await;
 }
