@@ -84,7 +84,7 @@ pub trait FromByteString<'de>: Sized {
     fn from_borrowed<E: de::Error>(bytes: &'de [u8]) -> Result<Self, E>;
     /// Converts bytes that were allocated while reading.
     fn from_owned<E: de::Error>(bytes: Vec<u8>) -> Result<Self, E>;
-    /// Converts nil.
+    /// Returns the value for MessagePack's nil: empty bytes by default, and `None` for an `Option`.
     fn from_nil<E: de::Error>() -> Result<Self, E> {
         Self::from_borrowed(&[])
     }

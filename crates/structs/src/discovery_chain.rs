@@ -101,7 +101,7 @@ text_set! {
 /// A node in a discovery chain's graph: a router or splitter that leads to further nodes, or a resolver that names a target.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct DiscoveryGraphNode {
-    /// Kind of the node.
+    /// Whether this node of the discovery chain is a router, a splitter or a resolver.
     #[wire("Type")]
     pub node_type: DiscoveryGraphNodeType,
     /// Name of this node in the chain, which is not a service name.

@@ -26,7 +26,7 @@ pub struct GatewayService {
     pub gateway: ServiceName,
     /// The service.
     pub service: ServiceName,
-    /// Kind of the gateway.
+    /// Kind of the gateway, such as an ingress or a terminating gateway.
     pub gateway_kind: ServiceKind,
     /// For an ingress gateway: the port of the listener. Zero otherwise.
     pub port: i64,
@@ -47,7 +47,7 @@ pub struct GatewayService {
     pub sni: GoStr,
     /// True if the gateway's config entry matches the service through the wildcard `*` instead of naming it.
     pub from_wildcard: bool,
-    /// Kind of the service.
+    /// Whether the name belongs to a registered service, to an external destination, or to neither.
     pub service_kind: GatewayServiceKind,
     /// Raft indexes at which this record was created and last modified.
     #[wire(embed)]

@@ -60,7 +60,7 @@ impl Request {
         Self { timeout: Some(timeout), ..self }
     }
 
-    /// Sends all calls with this key to the same server, for as long as that server is listed and healthy.
+    /// Sends all calls with this key to the same server. A key moves if its server is removed or unhealthy, and may move when a server is added.
     #[must_use]
     pub fn key(self, key: impl AsRef<[u8]>) -> Self {
         Self { key: Some(key_of(key.as_ref())), ..self }

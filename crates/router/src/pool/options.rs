@@ -14,7 +14,7 @@ pub const CLIENT_IDLE_STREAMS_MAX: usize = 32;
 /// error.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// How long a call that can be retried waits for a dial in progress. When the call stops waiting, the dial continues for later calls.
+/// Default time for which a call that can be retried waits for a dial in progress. The dial then continues for later calls.
 pub const DIAL_PATIENCE: Duration = Duration::from_millis(900);
 
 /// Maximum number of concurrent calls to one datacenter. Further calls are rejected.

@@ -51,7 +51,8 @@ impl fmt::Debug for Outgoing<'_> {
 pub struct SendOptions<'a> {
     /// Whether and for how long the call is retried.
     pub persistence: Persistence,
-    /// A hash from [`key_of`](crate::key_of). Calls with the same key go to the same server, for as long as it is listed and healthy.
+    /// A hash from [`key_of`](crate::key_of). Calls with the same key go to the same server, until that server is removed or
+    /// unhealthy. Adding a server moves some keys too.
     pub key: Option<u64>,
     /// Sends the call to the same server as earlier sticky calls, and does not balance it, so that successive blocking queries see one
     /// server's state.

@@ -45,8 +45,8 @@ use crate::{
     request::Target,
 };
 
-/// Longest reconnect backoff that an attempt waits for. If more of the backoff remains, the attempt fails at once with the error of the
-/// last dial.
+/// Longest time for which an attempt sleeps in a server's reconnect backoff. If more of the backoff remains after a failed dial, the
+/// attempt fails at once with that dial's error.
 const DIAL_PAUSE_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// While a blocking query waits at a server that reports `NOT_SERVING`, it checks at this interval whether there is a healthy server to

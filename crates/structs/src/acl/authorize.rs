@@ -39,7 +39,7 @@ text_set! {
 /// One ACL permission to check against the caller's token.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct AclAuthorizationRequest {
-    /// Kind of the resource.
+    /// Kind of the resource to be accessed, such as `service` or `key`.
     pub resource: AclResource,
     /// Name of the resource, such as a service name. Empty for resources without names, such as `operator`.
     pub segment: GoStr,
