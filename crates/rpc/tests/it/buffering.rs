@@ -163,7 +163,10 @@ async fn netrpc_with_sessions_and_single_streams() {
 #[tokio::test(start_paused = true)]
 async fn the_grpc_server_and_the_routers_channel() {
     for_seeds(async |seed| {
-        let surface = Surface::new(proconsul_types::GrpcListener::External, Arc::default(), Arc::default());
+        let surface = Surface::without_rate_limits(
+            &proconsul_proto_public::methods::METHODS,
+            proconsul_types::GrpcListener::External,
+        );
         let surface = Arc::new(surface.with(DnsServiceServer::new(Echo)));
         let builder = Client::builder().servers([PEER]).connect_with(move |_, _| {
             let (near, far) = pipe(seed);
