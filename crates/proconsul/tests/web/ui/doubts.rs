@@ -224,3 +224,25 @@ fn the_map_shows_no_caller_as_healthy_that_fails_or_may_fail() {
     assert_eq!(user.page.eval(&is_whole(".box .failing")), true);
     user.check_requests_and_errors();
 }
+
+#[test]
+#[ignore = "needs Chromium"]
+fn a_service_that_has_only_a_proxy_is_in_doubt_on_the_map_and_behind_acls() {
+    let mut browser = Browser::start();
+    let server = Agent::alone("one", &["--hcl", DENY]);
+    let mut proxy = sidecar("home", "web")["Service"]["Service"].take();
+    proxy["Proxy"]["Upstreams"] = json!([{"DestinationName": "lone", "LocalBindPort": 82}]);
+    server.call("PUT /v1/catalog/register", &json!({"Node": "home", "Address": "192.0.2.1", "Service": proxy}));
+    apply(&server, &[service("home", "web"), sidecar("home", "lone")]);
+    let user = &mut User::open(&mut browser, &server, "ui/dc1/services/web/topology");
+    user.log_in(MANAGEMENT);
+    user.see("lone 0 instances · unknown");
+
+    let rules = r#"node_prefix "" { policy = "read" } service_prefix "" { policy = "read" }
+        service "lone-sidecar-proxy" { policy = "deny" }"#;
+    let secret = server.token("team", rules, json!({}));
+    user.click("Log out");
+    user.log_in(&secret);
+    user.visit("services/lone");
+    user.see("A proxy of this service is hidden by ACLs.");
+}

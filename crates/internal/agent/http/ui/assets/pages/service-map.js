@@ -3,7 +3,7 @@ import { here, href } from "../address.js";
 import { segment } from "../api.js";
 import { h, patch } from "../dom.js";
 import { followFailing, healthOf } from "../health.js";
-import { followServiceHealth } from "../service-health.js";
+import { LOOKUPS_MAX, followServiceHealth } from "../service-health.js";
 import { blank, command, compare, count, explain, named, pending, serviceLink } from "../widgets.js";
 import { effect } from "../words.js";
 import { decidingRule, isRespelled, isSameDestination, readMatches } from "./intention-rules.js";
@@ -55,6 +55,8 @@ export function mapView(page, name, kindOf) {
       drawing(name, feed.data, matches.data, assessor(feed.data, failing?.data, services)),
       feed.data.FilteredByACLs
         && h("p.note", "ACLs hide some of the callers, upstreams or their proxies, so a service without a visible failure may still fail."),
+      services.hasTooMany
+        && h("p.note", `More than ${LOOKUPS_MAX} nodes have failing node or proxy checks, so a service that is unknown here may fail.`),
       !matches.data?.inbound && h("p.note", "Denied callers and upstreams may be missing. ",
         matches.error ? explain(matches.error) : ["They need the permission ", h("code", "intention:read"), "."]),
     ]);
@@ -76,7 +78,7 @@ function assessor(topology, failing, services) {
     if (isOnlyDenied(it)) return health;
     if (it.ChecksCritical || health === "critical") return "critical";
     if (it.ChecksWarning) return "warning";
-    return isRouted(it) || (isAllCounted && !topology.FilteredByACLs) ? "passing" : "unknown";
+    return isRouted(it) || (it.InstanceCount > 0 && isAllCounted && !topology.FilteredByACLs) ? "passing" : "unknown";
   };
 }
 
