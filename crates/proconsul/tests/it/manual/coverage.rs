@@ -8,6 +8,8 @@ const NOT_FOLLOWED: &[(&str, &str)] = &[
     ("CONTRIBUTING.md", "it starts the server of the README, and builds the workspace"),
     ("docs/run/agents.md", "its agent joins another host, and uses /opt/consul and /etc/consul.d"),
     ("docs/develop/benchmarks.md", "it builds and runs benchmarks"),
+    ("docs/develop/replicated.md", "it runs its own program, as the tests of `tests/queue` do"),
+    ("crates/rpc/guide/replicated.md", "it is a link to that page"),
     ("docs/develop/tutorial.md", "it builds a package; the step `tutorial` of CI follows it"),
     ("docs/envoy.md", "it needs Envoy; the test xds::envoy::guide runs its commands"),
     ("docs/ignored-keys.md", "it reads /etc/consul.d"),
