@@ -70,7 +70,7 @@ export default function open(page) {
         beside: [kind() && h("span.tag", kind()), h("span", states), instances.isFiltered && h("span.note", "ACLs hide instances")],
         actions: dashboardLink(name),
       }),
-      isHidden && (own.length > 0 || proxies.isFiltered) && hiddenProxyNotice(proxies),
+      isHidden && (own.length > 0 || (proxies.isFiltered && !instances.isFiltered)) && hiddenProxyNotice(proxies),
       tabs(shown.map((it) => [it, TABS.get(it) ?? it, href(["services", name, it], params)]), tab));
     view.draw();
   };
