@@ -265,6 +265,14 @@ async fn operate(cluster: &Cluster, Process { raft, .. }: &Process, act: Act, mu
     }
     let id = cluster.server(host, true).id;
     let result = match act {
+        // Random partitions are too short to outlast the wait for a new voter, so some new voters are cut off for that whole wait.
+        Act::AddVoter if !before.is_voter(&id) && raft.progress().committed.is_multiple_of(4) => {
+            let links = Vec::from_iter(cluster.all().filter(|from| *from != host).map(|from| (from, host)));
+            cluster.network.lock().cut.extend(&links);
+            let result = raft.change(Change::Add(cluster.server(host, true))).await;
+            cluster.network.lock().change(|network| network.cut.retain(|link| !links.contains(link)));
+            result
+        }
         Act::AddVoter => raft.change(Change::Add(cluster.server(host, true))).await,
         Act::AddNonVoter => raft.change(Change::Add(cluster.server(host, false))).await,
         Act::Demote => raft.change(Change::Demote(id.clone())).await,
