@@ -186,7 +186,7 @@ impl Surface {
         self.settings.keepalive_timeout
     }
 
-    /// Registers a gRPC service. Only those of its methods are served that are in the table of methods with which `self` was created.
+    /// Registers a gRPC service. A method is served only if it is in the method table that `self` was created with.
     ///
     /// # Panics
     /// That table has no method of the service, or one of the service's methods is not allowed on this kind of listener.

@@ -31,7 +31,7 @@ trait Queue {
     #[rpc(repeatable)]
     async fn claim(&self, key: String) -> Result<Option<Job>>;
 
-    /// Returns the jobs, including those of every write that was acknowledged before this call.
+    /// Returns the jobs. The result reflects every write that was acknowledged before this call.
     #[rpc(repeatable)]
     async fn list(&self) -> Result<VecDeque<Job>>;
 

@@ -19,7 +19,7 @@ pub(super) enum Leaving {
     Announced(TimerId),
     /// Memberlist's dead message is being gossiped.
     Dead(TimerId),
-    /// The member keeps responding to probes for a while, so that the others can gossip the news of its leave.
+    /// The member keeps responding to probes for a while, so that its leave can propagate through the cluster.
     Propagates,
     Done,
 }

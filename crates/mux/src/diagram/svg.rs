@@ -27,7 +27,7 @@ const NAME_X: u32 = 140;
 const ARROW_X: u32 = 372;
 const BOX_X: u32 = 512;
 
-/// The CSS of the SVG routing diagram, for light and dark schemes. The prefix `rt` keeps its classes from clashing with those of a page
+/// The CSS of the SVG routing diagram, for light and dark schemes. The prefix `rt` prevents class name collisions with a page
 /// that embeds the diagram.
 const STYLE: &str = "\
 .rt{--rt-ink:#1f2328;--rt-dim:#59636e;--rt-line:#8c959f;--rt-fill:#f6f8fa;--rt-tls:#ddf4ff;--rt-server:#fff8c5;--rt-live:#1a7f37}

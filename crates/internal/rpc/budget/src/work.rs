@@ -231,7 +231,7 @@ pub fn poll_move_to_pool(cx: &mut Context<'_>) -> Poll<()> {
     }
     WANTS_POOL.set(Some(true));
     // The call's whole future will be polled again on the thread pool in any case. This wake-up is for a combinator within it, such as
-    // `FuturesUnordered`, that polls only those of its futures that were woken.
+    // `FuturesUnordered`, that polls a future only after it was woken.
     cx.waker().wake_by_ref();
     Poll::Pending
 }

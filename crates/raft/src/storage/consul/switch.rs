@@ -144,7 +144,7 @@ pub(super) fn commit(disk: &dyn Disk, raft: &Path, to: Program) -> Result<(), St
     begun.and_then(|()| finish(disk, raft))
 }
 
-/// Begins to replace the Raft files by those of the program `to`: writes the journal file that records this intent, and renames the current
+/// Begins to switch the Raft files to the format of the program `to`: writes the journal file that records this intent, and renames the current
 /// files to backup names.
 ///
 /// If a rename fails, it undoes those steps, in an order such that [`finish`] can complete the replacement after a crash at any point.
