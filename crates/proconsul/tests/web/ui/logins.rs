@@ -105,6 +105,27 @@ fn over_https_a_logout_reaches_a_page_in_the_history() {
     );
 }
 
+/// A browser that has dropped a page from its back/forward cache loads it again, and fills its fields from the history.
+#[test]
+#[ignore = "needs Chromium"]
+fn the_history_keeps_no_value_of_a_field() {
+    let mut browser = Browser::start();
+    let server = Agent::alone("one", &["--hcl", DENY]);
+    server.bytes("PUT /v1/kv/password", b"swordfish");
+    let user = &mut User::open(&mut browser, &server, "ui/dc1/kv/password/edit");
+    user.log_in(MANAGEMENT);
+    user.see_value("value", "swordfish");
+    user.page.eval("window.isOld = true");
+    user.leave();
+    user.page.eval("sessionStorage.clear()");
+    user.page.call("Network.clearBrowserCache", json!({}));
+    user.page.go_back();
+    user.see("Without a token, you lack the permission key:read");
+    assert_eq!(user.page.eval("'isOld' in window"), false, "the page has come from the cache");
+    user.page.until("document.readyState === 'complete'");
+    forgets(user, "swordfish");
+}
+
 #[test]
 #[ignore = "needs Chromium"]
 fn another_tab_never_changes_the_token_without_a_message() {

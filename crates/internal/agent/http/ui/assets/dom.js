@@ -2,6 +2,12 @@
 
 const SVG_TAGS = new Set(["svg", "path"]);
 
+/**
+ * Form fields get `autocomplete="off"`. Otherwise the browser saves their values in the history, and puts a secret back
+ * into its field after a logout.
+ */
+const FIELD_TAGS = new Set(["input", "select", "textarea"]);
+
 /** Longest text node. A longer text is cut, so that no value can freeze the page. */
 const TEXT_CHARS_MAX = 20_000;
 
@@ -50,6 +56,7 @@ export function h(selector, first, ...children) {
     ? document.createElementNS("http://www.w3.org/2000/svg", tag)
     : document.createElement(tag);
   if (classes.length) element.setAttribute("class", classes.join(" "));
+  if (FIELD_TAGS.has(tag)) element.setAttribute("autocomplete", "off");
   if (first && typeof first === "object" && !Array.isArray(first) && !(first instanceof Node)) {
     for (const [name, value] of Object.entries(first)) {
       if (value === undefined || value === false) continue;

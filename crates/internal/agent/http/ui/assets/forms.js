@@ -5,7 +5,7 @@ import { explain, notice } from "./widgets.js";
 
 /** @param {string} name @param {Maybe<string>} value @param {Attributes} [more] */
 export const input = (name, value, more) =>
-  h("input", { name, value: value ?? "", autocomplete: "off", autocapitalize: "off", spellcheck: "false", ...more });
+  h("input", { name, value: value ?? "", autocapitalize: "off", spellcheck: "false", ...more });
 
 /** A field for a description, which may have several lines. @param {Maybe<string>} text */
 export function descriptionArea(text) {
