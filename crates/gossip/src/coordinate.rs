@@ -26,7 +26,7 @@ pub(crate) type Latencies = [f32; LATENCY_SAMPLES];
 /// Coordinate and latencies of another member. There is one for each member, so it saves memory with `f32`, which is
 /// still accurate to a nanosecond at ten milliseconds.
 #[derive(Clone, Debug)]
-pub(crate) struct Measured {
+pub(crate) struct MemberCoordinate {
     vec: [f32; DIMENSIONS],
     error: f32,
     adjustment: f32,
@@ -34,7 +34,7 @@ pub(crate) struct Measured {
     latencies: Latencies,
 }
 
-impl Measured {
+impl MemberCoordinate {
     pub(crate) fn new(coordinate: &Coordinate, latencies: Latencies) -> Self {
         let mut vec = [0.0; DIMENSIONS];
         for (to, from) in vec.iter_mut().zip(&coordinate.vec) {
@@ -199,7 +199,7 @@ mod tests {
     #[test]
     fn a_coordinate_is_kept_in_single_precision() {
         let coordinate = Coordinate { vec: vec![0.25; DIMENSIONS], error: 0.5, adjustment: -0.125, height: 0.01 };
-        let kept = Measured::new(&coordinate, [0.0; 3]).coordinate();
+        let kept = MemberCoordinate::new(&coordinate, [0.0; 3]).coordinate();
         assert!((kept.height - coordinate.height).abs() < 1e-9);
         assert_eq!(Coordinate { height: coordinate.height, ..kept }, coordinate);
     }

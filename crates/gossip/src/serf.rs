@@ -29,7 +29,7 @@ pub use proconsul_members::MemberChange;
 
 pub(crate) use self::members::member_of;
 #[cfg(feature = "tokio")]
-pub(crate) use self::roster::Unread;
+pub(crate) use self::roster::UndecodedMember;
 #[cfg(feature = "tokio")]
 pub(crate) use self::snapshot::SNAPSHOT_BYTES_MIN;
 pub use self::{

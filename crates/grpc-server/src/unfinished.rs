@@ -18,11 +18,11 @@ pub(crate) struct UnfinishedMessages(Mutex<Messages>);
 #[derive(Debug, Default)]
 struct Messages {
     bytes: usize,
-    all: Slab<Message>,
+    all: Slab<MessageState>,
 }
 
 #[derive(Debug)]
-struct Message {
+struct MessageState {
     bytes: usize,
     /// The time at which the message last received bytes.
     received: Instant,
@@ -48,7 +48,7 @@ impl UnfinishedMessage {
             return; // the common case takes no lock
         }
         let mut messages = self.messages.0.lock();
-        let message = Message { bytes, received: Instant::now(), reader: Some(reader.clone()) };
+        let message = MessageState { bytes, received: Instant::now(), reader: Some(reader.clone()) };
         let before = match self.key {
             Some(key) => std::mem::replace(&mut messages.all[key], message).bytes,
             None => {

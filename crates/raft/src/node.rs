@@ -37,7 +37,7 @@ use tokio::{
 };
 
 use self::{
-    applying::HeldBack,
+    applying::WithheldSnapshot,
     log_io::LogIo,
     metrics::{Metrics, elapsed_ms},
     proposals::Proposal,
@@ -46,7 +46,7 @@ pub(crate) use self::{
     log_io::Operation,
     peer::Peer,
     pipeline::{Append, Pipeline},
-    replica::{Replica, Sent},
+    replica::{Replica, SendResult},
 };
 pub use self::{proposals::ENTRY_BYTES_MAX, start::StartError};
 use crate::{
@@ -99,7 +99,7 @@ pub(crate) struct Node {
     pub(crate) is_behind_leader: AtomicBool,
     /// Locked while the state machine changes, so that a snapshot of it matches exactly one index. It holds the received snapshot, if
     /// any, that is not yet known to be committed.
-    applying: Arc<AsyncMutex<HeldBack>>,
+    applying: Arc<AsyncMutex<WithheldSnapshot>>,
     /// A snapshot of the empty state machine, as it is before the first entry.
     empty: Arc<dyn Image>,
     /// Snapshot threshold and interval in effect. They start with the values in `options`.

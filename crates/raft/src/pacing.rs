@@ -22,7 +22,7 @@ const SAMPLES: usize = 5;
 
 /// Limits of the batches, which are the requests with entries, to one follower.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Pace {
+pub(crate) struct BatchLimits {
     /// Shortest time between two batches. The next batch goes out earlier if all batches in flight have been
     /// acknowledged.
     pub(crate) interval: Duration,
@@ -30,7 +30,7 @@ pub(crate) struct Pace {
     pub(crate) window: u32,
 }
 
-impl Pace {
+impl BatchLimits {
     pub(crate) const ONE_AT_A_TIME: Self = Self { interval: Duration::ZERO, window: 1 };
 
     pub(crate) fn overlaps_batches(self) -> bool {
@@ -60,9 +60,9 @@ impl Pacer {
         push(&mut self.service_times, since_request.saturating_sub(self.round_trip).min(since_previous_response));
     }
 
-    pub(crate) fn pace(&self) -> Pace {
+    pub(crate) fn pace(&self) -> BatchLimits {
         if self.round_trip <= UNPACED_ROUND_TRIP_MAX {
-            return Pace::ONE_AT_A_TIME;
+            return BatchLimits::ONE_AT_A_TIME;
         }
         let mut service_times = self.service_times;
         service_times.sort_unstable();
@@ -70,9 +70,9 @@ impl Pacer {
         // leaves.
         let interval = (service_times[SAMPLES / 2] * 5 / 4).max(self.round_trip / BATCHES_PER_ROUND_TRIP_MAX);
         if interval >= self.round_trip {
-            return Pace::ONE_AT_A_TIME;
+            return BatchLimits::ONE_AT_A_TIME;
         }
-        Pace { interval, window: (2 * self.round_trip.as_nanos() / interval.as_nanos()) as u32 }
+        BatchLimits { interval, window: (2 * self.round_trip.as_nanos() / interval.as_nanos()) as u32 }
     }
 }
 
@@ -104,7 +104,7 @@ mod tests {
             let mut pacer = Pacer::default();
             heartbeats.iter().for_each(|&ms| pacer.record_heartbeat(MS * ms));
             batches.iter().for_each(|&(request, response)| pacer.record_batch(MS * request, MS * response));
-            assert_eq!(pacer.pace(), Pace { interval: MS * interval, window }, "{case}");
+            assert_eq!(pacer.pace(), BatchLimits { interval: MS * interval, window }, "{case}");
         }
     }
 }

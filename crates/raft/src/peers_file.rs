@@ -8,7 +8,7 @@ use crate::{Configuration, Position, Server};
 pub(crate) const NAME: &str = "peers.json";
 
 #[derive(Deserialize)]
-struct Listed {
+struct PeersFileEntry {
     id: String,
     address: String,
     #[serde(default)]
@@ -24,13 +24,13 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Configuration, String> {
     }
     let read = |object: Map<String, Value>| {
         let given = object.into_iter().filter(|(_, value)| !value.is_null());
-        serde_json::from_value::<Listed>(given.map(|(key, value)| (key.to_lowercase(), value)).collect())
+        serde_json::from_value::<PeersFileEntry>(given.map(|(key, value)| (key.to_lowercase(), value)).collect())
     };
     let objects = Vec::<Map<String, Value>>::deserialize(&mut serde_json::Deserializer::from_str(&text));
     let listed: Vec<_> = objects.and_then(|objects| objects.into_iter().map(read).collect()).map_err(|error| {
         format!(r#"{error}; it must be a list like [{{"id": "NODE-ID", "address": "IP:8300", "non_voter": false}}]"#)
     })?;
-    let server = |Listed { id, address, non_voter }| Server { id, address, voter: !non_voter };
+    let server = |PeersFileEntry { id, address, non_voter }| Server { id, address, voter: !non_voter };
     let configuration = Configuration { servers: listed.into_iter().map(server).collect() };
     configuration.check().map(|()| configuration)
 }

@@ -17,7 +17,7 @@ use std::sync::{Arc, OnceLock};
 use self::state::{Attempts, Decision};
 pub(crate) use self::{
     dial_pause::DialPause,
-    end::{End, is_final_response},
+    end::{GiveUpReason, is_final_response},
 };
 pub use self::{
     driver::{Driver, Picker},
@@ -40,7 +40,7 @@ pub struct FailedAttempt {
     /// What `cause` means under the call's retry rules. If it was not set when the attempt failed, it is computed at its first use.
     pub(crate) class: OnceLock<Box<Classification>>,
     /// The reason why the call must not be retried, if the code that made the attempt already knows such a reason.
-    pub(crate) end: Option<End>,
+    pub(crate) end: Option<GiveUpReason>,
 }
 
 /// The best kind of server that is still available for a retry after a failed attempt. The variants are ordered from best to worst.
@@ -69,7 +69,7 @@ impl FailedAttempt {
         self.class.get_or_init(|| Box::new(plan.classify(&self.cause)))
     }
 
-    pub(crate) fn ending(self, end: End) -> Self {
+    pub(crate) fn ending(self, end: GiveUpReason) -> Self {
         Self { end: Some(end), ..self }
     }
 

@@ -47,9 +47,9 @@ use self::{choose::UserCode, faults::FaultChange, kept::Demand, leader_hints::Le
 pub(crate) use self::{
     choose::{Choice, NoPick},
     connectivity::Protocol,
-    faults::Finished,
+    faults::FinishedAttempt,
     leader_status::LeaderStatus,
-    server_list::{Listed, ServerList},
+    server_list::{ListedServer, ServerList},
 };
 #[cfg(feature = "driver")]
 pub(crate) use self::{
@@ -356,7 +356,12 @@ impl Directory {
     /// Records the final status of an attempt that reached its server, for outlier detection.
     ///
     /// Returns whether the status is the server's fault, and any resulting change in the calls that the server gets.
-    pub(crate) fn finished(&mut self, pick: &Pick, it: Finished<'_>, now: Instant) -> (bool, Option<FaultChange>) {
+    pub(crate) fn finished(
+        &mut self,
+        pick: &Pick,
+        it: FinishedAttempt<'_>,
+        now: Instant,
+    ) -> (bool, Option<FaultChange>) {
         let is_fault = self.is_server_fault(&it.status);
         // Other servers than proconsul's cannot flag a response as an overload rejection, so a plain `RESOURCE_EXHAUSTED` may be one. It is
         // not a server error for outlier ejection, but still counts towards moving the calls that stick to one server elsewhere, unless the
@@ -521,7 +526,7 @@ impl ServerList {
 
 impl Pick {
     /// Returns a `Pick` that records the choice of this server for an attempt, and counts the attempt as in flight at that server.
-    fn new(area: Area, listed: &mut Listed, now: Instant) -> Self {
+    fn new(area: Area, listed: &mut ListedServer, now: Instant) -> Self {
         let is_trial = listed.health.begin(now);
         listed.load.begin(now);
         let is_suspected = listed.health.is_suspected;
@@ -550,7 +555,12 @@ impl Pick {
     }
 
     /// Updates the server's circuit breaker, load and usage for the end of this call.
-    fn end(&self, Listed { health, load, usage, faults, .. }: &mut Listed, outcome: AttemptOutcome, now: Instant) {
+    fn end(
+        &self,
+        ListedServer { health, load, usage, faults, .. }: &mut ListedServer,
+        outcome: AttemptOutcome,
+        now: Instant,
+    ) {
         health.end(outcome, self.began, self.is_trial, now);
         faults.end_trial(self.began);
         usage.watches -= u32::from(self.is_watch);

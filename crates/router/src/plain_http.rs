@@ -23,7 +23,7 @@ use crate::{
         transport::{GrpcRequest, change_response},
     },
     liveness::now,
-    pool::Progress,
+    pool::AttemptCallbacks,
     request::{Content, Purpose, RpcRequest, Target},
     router::{Attempt, Connector, Exchange, MethodName, OpenCall, RoutedCall},
 };

@@ -34,13 +34,13 @@ pub const NOT_SERVING_KEY: &str = "NotServing";
 /// Consul's servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Policy {
-    caller: Caller,
+    caller: CallerKind,
     /// Reconnect backoff after a failed dial. Its maximum is short, because calls wait until the backoff is over.
     pub(crate) redial: Backoff,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Caller {
+enum CallerKind {
     /// A client of a user's own service. It follows gRPC's retry rules, and does not interpret Consul's error texts.
     Service,
     /// A program that calls Consul's servers through a library.
@@ -58,7 +58,7 @@ enum Caller {
     Channel(service_config::ServiceConfig),
 }
 
-impl Caller {
+impl CallerKind {
     fn is_program(self) -> bool {
         matches!(self, Self::Program | Self::NamedProgram)
     }
@@ -103,15 +103,15 @@ impl Policy {
     /// The policy for a client of your own service, rather than of Consul. Consul's error texts cause no retry.
     ///
     /// While the list of servers is empty, a call waits and retries as if all servers were down, instead of failing at once.
-    pub const SERVICE: Self = Self::of(Caller::Service);
+    pub const SERVICE: Self = Self::of(CallerKind::Service);
     /// The policy for a client of Consul's servers. Errors such as `No cluster leader` are retried, and the client shuffles its servers
     /// every few minutes to spread the load.
-    pub const CONSUL: Self = Self::of(Caller::Program);
+    pub const CONSUL: Self = Self::of(CallerKind::Program);
     /// For a program that calls Consul's or Nomad's servers, and the default of a `Client`. It retries through an election
     /// and a rate limit, and does not shuffle its list of servers.
-    pub const CONSUL_NAMED: Self = Self::of(Caller::NamedProgram);
+    pub const CONSUL_NAMED: Self = Self::of(CallerKind::NamedProgram);
 
-    const fn of(caller: Caller) -> Self {
+    const fn of(caller: CallerKind) -> Self {
         Self { caller, redial: Backoff { first: Duration::from_millis(50), most: Duration::from_secs(1) } }
     }
 
@@ -121,12 +121,12 @@ impl Policy {
     }
 
     pub(crate) fn upkeep(&self) -> Upkeep {
-        let is_service = self.caller == Caller::Service;
+        let is_service = self.caller == CallerKind::Service;
         Upkeep {
             greets: is_service,
             checks_health: is_service,
             checks_leaders: !is_service,
-            rebalances: self.caller.is_consuls() && self.caller != Caller::NamedProgram,
+            rebalances: self.caller.is_consuls() && self.caller != CallerKind::NamedProgram,
             keeps_write_order: self.caller.keeps_write_order(),
             has_default_balance: is_service,
             dial_timeout: is_service.then_some(SERVICE_DIAL_TIMEOUT),
@@ -137,11 +137,11 @@ impl Policy {
 /// Further [`Policy`] constants, with the retry and failover rules by which Consul's own agents and servers call a server.
 pub trait PolicyExt {
     /// The retry and failover rules of a Consul client agent that calls its servers.
-    const CONSUL_AGENT: Policy = Policy::of(Caller::Agent);
+    const CONSUL_AGENT: Policy = Policy::of(CallerKind::Agent);
     /// For a server that forwards to other datacenters.
-    const CONSUL_SERVER: Policy = Policy::of(Caller::Server);
+    const CONSUL_SERVER: Policy = Policy::of(CallerKind::Server);
     /// For a server that forwards to its leader.
-    const CONSUL_LEADER: Policy = Policy::of(Caller::Follower);
+    const CONSUL_LEADER: Policy = Policy::of(CallerKind::Follower);
 }
 
 impl PolicyExt for Policy {}

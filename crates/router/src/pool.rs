@@ -60,8 +60,8 @@ pub(crate) use self::greeting::NoGreeting;
 pub(crate) use self::{
     greeting::HealthCheck,
     options::REAP_INTERVAL,
-    progress::Progress,
-    queued::{Queued, QueuedRequest},
+    progress::AttemptCallbacks,
+    queued::{QueuedHandle, QueuedRequest},
     unrouted::send_alone,
 };
 pub use self::{
@@ -148,7 +148,7 @@ impl Pool {
     pub(crate) async fn lease_insecure(
         &self,
         to: &Arc<Peer>,
-        progress: &dyn Progress,
+        progress: &dyn AttemptCallbacks,
     ) -> Result<(Opened, Arc<()>), Cause> {
         let (place, _) = self.0.enter(to, false)?;
         let io = self.open_for_calls(to, Route::RpcInsecure).await?;
@@ -157,7 +157,7 @@ impl Pool {
     }
 
     /// Returns the session for one attempt at a server. Report the attempt's failure to [`failed`](Self::failed).
-    pub(crate) async fn lease(&self, to: &Arc<Peer>, progress: &impl Progress) -> Result<Lease, Cause> {
+    pub(crate) async fn lease(&self, to: &Arc<Peer>, progress: &impl AttemptCallbacks) -> Result<Lease, Cause> {
         let (place, ready) = self.0.enter(to, progress.follows_writes())?;
         let pooled = match ready {
             Some(pooled) => pooled,
@@ -294,7 +294,7 @@ impl Inner {
     }
 
     /// Waits for a session with a server: from a dial in progress, or from a new dial.
-    async fn session(this: &Arc<Self>, to: &Arc<Peer>, progress: &dyn Progress) -> Result<Arc<Pooled>, Cause> {
+    async fn session(this: &Arc<Self>, to: &Arc<Peer>, progress: &dyn AttemptCallbacks) -> Result<Arc<Pooled>, Cause> {
         let dial = {
             let mut table = this.table.lock();
             if let Some(pooled) = table.session_for(to, progress.follows_writes()) {

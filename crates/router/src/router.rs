@@ -79,7 +79,7 @@ use crate::{
     Area, Backoff, Cause, Connect, Destination, Directory, Misfit, Opened, Outgoing, Peer, Persistence, Pick, Policy,
     Pool, RouteError, SendError, SendOptions, ServerId, ServerView,
     attempts::DialPause,
-    directory::{Finished, Protocol, removes_server},
+    directory::{FinishedAttempt, Protocol, removes_server},
     liveness::now,
     picker::{Priority, Split},
     request::{Purpose, RpcRequest, Target},
@@ -186,7 +186,7 @@ impl Inner {
     }
 
     /// Gives outlier detection the final status of an attempt, and returns true if it is the server's fault.
-    pub(crate) fn judge(&self, pick: &Pick, finished: Finished<'_>, now: Instant) -> bool {
+    pub(crate) fn judge(&self, pick: &Pick, finished: FinishedAttempt<'_>, now: Instant) -> bool {
         let (is_fault, change) = self.directory.lock().finished(pick, finished, now);
         if let Some(change) = change {
             change.log(&pick.server, &finished.status);

@@ -48,7 +48,7 @@ use crate::BuildError;
 /// ```
 #[derive(Clone, Debug)]
 pub struct Certificates {
-    source: Source,
+    source: TrustSource,
     files: Policy,
     in_memory: Automatic,
     server_name: RequiredName,
@@ -60,7 +60,7 @@ pub struct Certificates {
 /// How the peer's certificate is verified: against the user's CAs, not at all, against the system's roots, or by the user's own rustls
 /// configuration.
 #[derive(Clone, Debug)]
-enum Source {
+enum TrustSource {
     GivenCas,
     NoCas,
     SystemRoots,
@@ -118,28 +118,28 @@ impl Certificates {
 
     /// Configures a server that presents this certificate, and does not request client certificates.
     pub fn server_files(certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
-        Self::new(Source::NoCas).identity_files(certificate, key)
+        Self::new(TrustSource::NoCas).identity_files(certificate, key)
     }
 
     /// Like [`server_files`](Self::server_files), but takes PEM data instead of paths.
     pub fn server_pem(certificate: impl Into<String>, key: impl Into<String>) -> Self {
-        Self::new(Source::NoCas).identity_pem(certificate, key)
+        Self::new(TrustSource::NoCas).identity_pem(certificate, key)
     }
 
     /// Configures a client that trusts the CAs in this file. For mTLS, add [`identity_files`](Self::identity_files).
     pub fn ca_file(ca: impl Into<PathBuf>) -> Self {
-        Self { files: Policy { ca_file: Some(ca.into()), ..Policy::default() }, ..Self::new(Source::GivenCas) }
+        Self { files: Policy { ca_file: Some(ca.into()), ..Policy::default() }, ..Self::new(TrustSource::GivenCas) }
     }
 
     /// Like [`ca_file`](Self::ca_file), but takes PEM data instead of a path.
     pub fn ca_pem(ca: impl Into<String>) -> Self {
-        Self { in_memory: Automatic { pair: None, cas: vec![ca.into()] }, ..Self::new(Source::GivenCas) }
+        Self { in_memory: Automatic { pair: None, cas: vec![ca.into()] }, ..Self::new(TrustSource::GivenCas) }
     }
 
     /// Configures a client that trusts the operating system's CAs. `SSL_CERT_FILE` and `SSL_CERT_DIR` replace those CAs if they are set.
     /// The CAs are not reloaded.
     pub fn system_roots() -> Self {
-        Self::new(Source::SystemRoots)
+        Self::new(TrustSource::SystemRoots)
     }
 
     /// Configures a server with your own rustls configuration. The server overrides its ALPN protocols, and disables early data.
@@ -154,7 +154,7 @@ impl Certificates {
     /// }
     /// ```
     pub fn rustls_server(config: impl Into<Arc<ServerConfig>>) -> Self {
-        Self::new(Source::RustlsServer(config.into()))
+        Self::new(TrustSource::RustlsServer(config.into()))
     }
 
     /// Configures a client with your own rustls configuration. The client overrides its ALPN protocols, and disables session resumption so
@@ -163,7 +163,7 @@ impl Certificates {
     /// The server name that rustls verifies is the [`domain_name`](Self::domain_name) if you set one, and otherwise the host that the
     /// client connects to.
     pub fn rustls_client(config: impl Into<Arc<ClientConfig>>) -> Self {
-        Self::new(Source::RustlsClient(config.into()))
+        Self::new(TrustSource::RustlsClient(config.into()))
     }
 
     /// Like [`rustls_client`](Self::rustls_client), but with a separate configuration for each server. `config_for` is called with the
@@ -179,7 +179,7 @@ impl Certificates {
         Self::rustls_client_per_name(move |address, _| config_for(address))
     }
 
-    fn new(source: Source) -> Self {
+    fn new(source: TrustSource) -> Self {
         Self {
             source,
             files: Policy::default(),
@@ -280,7 +280,7 @@ pub trait CertificatesExt {
 
 impl CertificatesExt for Certificates {
     fn rustls_client_per_name(config_for: impl Fn(SocketAddr, &str) -> ClientConfig + Send + Sync + 'static) -> Self {
-        Self::new(Source::RustlsClientPerServer(ConfigPerServer(Arc::new(config_for))))
+        Self::new(TrustSource::RustlsClientPerServer(ConfigPerServer(Arc::new(config_for))))
     }
 
     fn recheck_with(self, check: impl Fn(&VerifiedPeer) -> Result<(), rustls::Error> + Send + Sync + 'static) -> Self {

@@ -32,14 +32,14 @@ impl Scope {
     /// Runs `work` with this call as the thread's current call, so that calls made by `work` inherit its deadline.
     pub(crate) fn enter<T>(&mut self, work: impl FnOnce() -> T) -> T {
         /// A drop guard that restores the thread's previous current call, also after a panic.
-        struct Leave<'a>(&'a mut Scope);
-        impl Drop for Leave<'_> {
+        struct RestoreOnDrop<'a>(&'a mut Scope);
+        impl Drop for RestoreOnDrop<'_> {
             fn drop(&mut self) {
                 self.0.swap();
             }
         }
         self.swap();
-        let _leave = Leave(self);
+        let _leave = RestoreOnDrop(self);
         work()
     }
 

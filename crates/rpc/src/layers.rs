@@ -183,10 +183,10 @@ impl Future for Passing {
 ///
 /// The count distinguishes a layer's rejection, where it is zero, from an error after which the handler may have run.
 #[derive(Clone, Default)]
-pub(crate) struct Passes(Arc<Progress>);
+pub(crate) struct Passes(Arc<PassState>);
 
 #[derive(Default)]
-struct Progress {
+struct PassState {
     passes: AtomicUsize,
     is_read: AtomicBool,
     has_waited: AtomicBool,

@@ -26,7 +26,7 @@ pub fn join_opentelemetry() {
 }
 
 /// The caller's baggage. It is stored in OpenTelemetry's context, so that it follows a handler's spans into other tasks.
-struct Inherited(Option<String>);
+struct CallerBaggage(Option<String>);
 
 fn enter(context: &Context) -> Box<dyn Any> {
     let parent = context.parent();
@@ -34,8 +34,8 @@ fn enter(context: &Context) -> Box<dyn Any> {
     let span =
         SpanContext::new(parent.trace_id.into(), parent.span_id.into(), TraceFlags::new(parent.flags()), true, state);
     let mut joined = opentelemetry::Context::current().with_remote_span_context(span);
-    if joined.get::<Inherited>().and_then(|outer| outer.0.as_deref()) != context.baggage() {
-        joined = joined.with_value(Inherited(context.baggage().map(String::from)));
+    if joined.get::<CallerBaggage>().and_then(|outer| outer.0.as_deref()) != context.baggage() {
+        joined = joined.with_value(CallerBaggage(context.baggage().map(String::from)));
     }
     Box::new(joined.attach())
 }
@@ -48,7 +48,7 @@ fn current() -> Option<Context> {
         let parent =
             TraceParent::new(trace_id, u64::from_be_bytes(span.span_id().to_bytes()), span.trace_flags().to_u8())?;
         let own = Some(current.baggage()).filter(|own| !own.is_empty()).map(ToString::to_string);
-        let inherited = current.get::<Inherited>().and_then(|inherited| inherited.0.as_deref());
+        let inherited = current.get::<CallerBaggage>().and_then(|inherited| inherited.0.as_deref());
         let is_kept =
             |member: &&str| member.split_once('=').is_none_or(|(key, _)| current.baggage().get(key.trim()).is_none());
         let baggage =

@@ -6,7 +6,7 @@ use rustls_pki_types::{ServerName, UnixTime};
 
 use crate::{
     Place, Policy, Settings,
-    configs::{Configs, Listener},
+    configs::{Configs, ListenerCertificates},
     error_text::{date_of, in_words},
     limits::Usage,
     peer::PeerCertificate,
@@ -49,7 +49,7 @@ fn outside_dates(leaf: &PeerCertificate) -> String {
 
 fn of(
     policy: &Policy,
-    listener: &Listener,
+    listener: &ListenerCertificates,
     (serves, names): (bool, Option<&Settings>),
     now: SystemTime,
 ) -> Vec<String> {

@@ -24,7 +24,7 @@ use crate::{
 
 /// The settings and file contents from which all rustls configurations are built. Equal sources give equal configurations.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Source {
+pub(crate) struct ConfigInputs {
     pub(crate) settings: Settings,
     pub(crate) automatic: Automatic,
     pub(crate) mesh: Mesh,
@@ -35,15 +35,15 @@ pub(crate) struct Source {
     pub(crate) grpc: Arc<Material>,
 }
 
-/// The rustls configurations for all listeners and outgoing connections, built from one [`Source`] of settings and certificates.
+/// The rustls configurations for all listeners and outgoing connections, built from the settings and certificates in [`ConfigInputs`].
 #[derive(Debug)]
 pub(crate) struct Configs {
-    pub(crate) source: Source,
+    pub(crate) source: ConfigInputs,
     pub(crate) capable: bool,
     pub(crate) dials: Dials,
     pub(crate) expiries: Vec<Expiry>,
-    pub(crate) internal_rpc: Listener,
-    pub(crate) grpc: Listener,
+    pub(crate) internal_rpc: ListenerCertificates,
+    pub(crate) grpc: ListenerCertificates,
     type_byte: Option<Arc<ServerConfig>>,
     insecure: Option<Arc<ServerConfig>>,
     native: Option<Arc<ServerConfig>>,
@@ -52,7 +52,7 @@ pub(crate) struct Configs {
     peering: Option<Arc<ServerConfig>>,
 }
 
-impl Source {
+impl ConfigInputs {
     /// Reads the certificate, key and CA files that `settings` names for the server port and the gRPC port.
     pub(crate) fn read(
         mut settings: Settings,
@@ -88,7 +88,7 @@ impl Source {
 
 /// One listener's certificates and CAs.
 #[derive(Debug)]
-pub(crate) struct Listener {
+pub(crate) struct ListenerCertificates {
     /// The certificate from `cert_file` and `key_file`.
     pub(crate) own: Option<Arc<CertifiedKey>>,
     /// The CAs from `ca_file` or `ca_path`. Only these can prove that a peer is a Consul server. A CA that was supplied in memory, as by
@@ -100,7 +100,7 @@ pub(crate) struct Listener {
     of_clients: Option<Pool>,
 }
 
-impl Listener {
+impl ListenerCertificates {
     fn new(
         policy: &Policy,
         material: &Material,
@@ -149,7 +149,7 @@ impl Listener {
 
 impl Configs {
     /// Builds all configurations, or returns the first error.
-    pub(crate) fn new(source: Source) -> Result<Self, LoadError> {
+    pub(crate) fn new(source: ConfigInputs) -> Result<Self, LoadError> {
         let automatic = |fault: Fault| fault.at(Place::Automatic);
         let (certificate, cas) = in_memory(source.automatic.pair.as_ref(), &source.automatic.cas).map_err(automatic)?;
         let (mesh_leaf, mesh_roots) = in_memory(source.mesh.leaf.as_ref(), &source.mesh.roots).map_err(automatic)?;
@@ -162,7 +162,8 @@ impl Configs {
         // A client agent gets its certificate from the servers only after it has started, so it may have none yet.
         // Until then its listener accepts no TLS connection.
         let is_issued = policy.use_auto_cert;
-        let listener = Listener::new(policy, &source.internal_rpc, &cas, &mesh_roots, is_issued).map_err(internal)?;
+        let listener =
+            ListenerCertificates::new(policy, &source.internal_rpc, &cas, &mesh_roots, is_issued).map_err(internal)?;
         let shown = listener.own.as_ref().or(certificate.as_ref());
         let capable = listener.combined.is_some() && shown.is_some();
         let anonymous = source.admits_anonymous_clients;
@@ -189,7 +190,8 @@ impl Configs {
         let grpc_provider =
             provider::with_suites(&grpc_policy.cipher_suites, grpc_policy.min_version).map_err(external)?;
         let grpc_provider = curves::restrict(grpc_provider, &source.curves.grpc, grpc_policy.min_version);
-        let grpc_listener = Listener::new(grpc_policy, &source.grpc, &cas, &mesh_roots, is_issued).map_err(external)?;
+        let grpc_listener =
+            ListenerCertificates::new(grpc_policy, &source.grpc, &cas, &mesh_roots, is_issued).map_err(external)?;
         let grpc_automatic = mesh_leaf.as_ref().or(certificate.as_ref()).filter(|_| grpc_policy.use_auto_cert);
         let grpc_shown = grpc_listener.own.as_ref().or(grpc_automatic);
         let grpc_demanded = grpc_listener.client_cas(Incoming::Grpc, grpc_policy);

@@ -8,7 +8,7 @@ use rustls::{
     sign::{CertifiedKey, SingleCertAndKey},
 };
 
-use crate::{MinVersion, error::Fault, error_text::in_words, pool::Pool, provider, verify::Clients};
+use crate::{MinVersion, error::Fault, error_text::in_words, pool::Pool, provider, verify::ClientVerifier};
 
 /// Kinds of incoming connections, each with its own rustls configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -57,7 +57,7 @@ pub(crate) fn config(
         .with_protocol_versions(provider::versions(min))
         .map_err(refused)?;
     let builder = match client_cas {
-        Some(pool) => builder.with_client_cert_verifier(Clients::shared(pool, admits_anonymous_clients)),
+        Some(pool) => builder.with_client_cert_verifier(ClientVerifier::shared(pool, admits_anonymous_clients)),
         None => builder.with_no_client_auth(),
     };
     let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(certificate.clone())));

@@ -11,7 +11,7 @@ use crate::peer::common_name;
 
 /// Limits that a CA's own certificate sets.
 #[derive(Clone)]
-pub(crate) struct Limits {
+pub(crate) struct CaConstraints {
     /// The CA's validity period. A certificate that an expired CA has signed is rejected.
     pub(crate) dates: Dates,
     server: bool,
@@ -38,7 +38,7 @@ pub enum Usage {
     Client,
 }
 
-impl Limits {
+impl CaConstraints {
     pub(crate) fn of(certificate: &X509Certificate<'_>) -> Self {
         let [server, client] = [Usage::Server, Usage::Client].map(|usage| allows(certificate, usage).is_ok());
         let name = common_name(certificate.subject()).unwrap_or_else(|| "without a common name".into());
@@ -90,9 +90,9 @@ impl Dates {
 }
 
 /// Validates extended key usages. A certificate that lists any must list this usage or `anyExtendedKeyUsage`.
-pub(crate) struct Purpose(pub(crate) Usage);
+pub(crate) struct UsageValidator(pub(crate) Usage);
 
-impl ExtendedKeyUsageValidator for Purpose {
+impl ExtendedKeyUsageValidator for UsageValidator {
     fn validate(&self, usages: KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
         const SERVER: KeyPurposeId<'_> = KeyPurposeId::new(&[0x2b, 6, 1, 5, 5, 7, 3, 1]);
         const CLIENT: KeyPurposeId<'_> = KeyPurposeId::new(&[0x2b, 6, 1, 5, 5, 7, 3, 2]);

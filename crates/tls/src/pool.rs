@@ -19,7 +19,7 @@ use crate::{
     error::Fault,
     explain::DAMAGED,
     files,
-    limits::{Dates, Limits, Purpose, Usage, allows},
+    limits::{CaConstraints, Dates, Usage, UsageValidator, allows},
     peer::PeerCertificate,
     policies::{self, PolicyFault},
     presented::{Presented, signatures},
@@ -36,7 +36,7 @@ struct Inner {
     anchors: Vec<TrustAnchor<'static>>,
     /// For each trust anchor: its validity dates, key usages and path length limit, which Go enforces and rustls does not, and its whole
     /// certificate, for X.509 policy validation.
-    limits: Vec<(Limits, CertificateDer<'static>)>,
+    limits: Vec<(CaConstraints, CertificateDer<'static>)>,
     /// All certificates of the pool. As in Go, a leaf that is itself in the pool is trusted regardless of its issuer.
     whole: HashSet<CertificateDer<'static>>,
     /// Chains that were verified before.
@@ -176,8 +176,15 @@ impl Pool {
         let algorithms: Vec<&dyn SignatureVerificationAlgorithm> = algorithms.iter().map(|one| one as _).collect();
         let intermediates: Vec<_> = intermediates.iter().map(|shown| CertificateDer::from(&*shown.der)).collect();
         let end = EndEntityCert::try_from(&leaf.der)?;
-        let path =
-            end.verify_for_usage(&algorithms, anchors, &intermediates, now, Purpose(usage), None, Some(&within))?;
+        let path = end.verify_for_usage(
+            &algorithms,
+            anchors,
+            &intermediates,
+            now,
+            UsageValidator(usage),
+            None,
+            Some(&within),
+        )?;
         let of_anchor = of(path.anchor()).map(|(limits, _)| limits.dates);
         let mut between = path.intermediate_certificates().map(|ca| Dates::parse(&ca.der()));
         Ok(of_anchor.and_then(|dates| between.try_fold(dates, |dates, of_ca| Some(dates.and(of_ca?)))))
@@ -192,7 +199,7 @@ impl Inner {
         }
         if may_sign(&certificate) {
             let anchor = anchor_from_trusted_cert(&der).map_err(|_| DAMAGED)?.to_owned();
-            self.limits.push((Limits::of(&certificate), der.clone()));
+            self.limits.push((CaConstraints::of(&certificate), der.clone()));
             self.anchors.push(anchor);
         }
         self.subjects.push(DistinguishedName::from(certificate.subject().as_raw().to_vec()));

@@ -5,18 +5,18 @@
 //! rereading the files until their certificate is valid.
 use std::{sync::Arc, time::SystemTime};
 
-use crate::{configs::Source, error_text::date_of, files::Material, peer::PeerCertificate};
+use crate::{configs::ConfigInputs, error_text::date_of, files::Material, peer::PeerCertificate};
 
 /// The reason why a reload has not adopted the certificate in the files, and has kept the previous certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum HeldBack {
+pub(crate) enum RenewalRefusal {
     /// The new certificate is not valid until this time.
     Early(SystemTime),
     /// The new certificate expired at this time.
     Expired(SystemTime),
 }
 
-impl HeldBack {
+impl RenewalRefusal {
     pub(crate) fn log(self) {
         match self {
             Self::Early(begins) => {
@@ -35,23 +35,23 @@ impl HeldBack {
     }
 }
 
-impl Source {
+impl ConfigInputs {
     /// Keeps each valid certificate of `current` whose replacement is not valid at `now`. Returns the reason if a
     /// replacement was held back.
-    pub(crate) fn keep_valid_certificates(&mut self, current: &Self, now: SystemTime) -> Option<HeldBack> {
+    pub(crate) fn keep_valid_certificates(&mut self, current: &Self, now: SystemTime) -> Option<RenewalRefusal> {
         let of_internal_rpc = keep_valid(&mut self.internal_rpc, &current.internal_rpc, now);
         keep_valid(&mut self.grpc, &current.grpc, now).or(of_internal_rpc)
     }
 }
 
-fn keep_valid(read: &mut Arc<Material>, current: &Material, now: SystemTime) -> Option<HeldBack> {
+fn keep_valid(read: &mut Arc<Material>, current: &Material, now: SystemTime) -> Option<RenewalRefusal> {
     let leaf = |material: &Material| PeerCertificate::of(&material.pair.as_ref()?.chain);
     let successor = leaf(read).filter(|leaf| !leaf.good_at(now))?;
     leaf(current).filter(|leaf| leaf.good_at(now))?;
     *read = Arc::new(Material { cas: read.cas.clone(), pair: current.pair.clone() });
     Some(if now < successor.not_before {
-        HeldBack::Early(successor.not_before)
+        RenewalRefusal::Early(successor.not_before)
     } else {
-        HeldBack::Expired(successor.not_after)
+        RenewalRefusal::Expired(successor.not_after)
     })
 }

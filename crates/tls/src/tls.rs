@@ -18,10 +18,10 @@ use crate::{
     Automatic, Dial, DialError, EcdhCurves, Expiry, Incoming, LoadError, NotAServer, Outgoing, Settings,
     automatic::Mesh,
     concerns,
-    configs::{Configs, Source},
+    configs::{ConfigInputs, Configs},
     create::{Pair, keys::pem},
     files::CERTIFICATE,
-    renewal::HeldBack,
+    renewal::RenewalRefusal,
 };
 
 /// Certificates, CAs and policies, and every rustls configuration derived from them. Clones share them.
@@ -36,7 +36,7 @@ struct Inner {
     current: ArcSwap<Configs>,
     /// Held while the rustls configurations are rebuilt, so that concurrent changes do not undo each other.
     reloading: Mutex<()>,
-    held_back: Mutex<Option<HeldBack>>,
+    held_back: Mutex<Option<RenewalRefusal>>,
     /// True if these certificates belong to an application's own service, and not to a Consul node. See [`TlsExt::belong_to_service`].
     is_of_service: AtomicBool,
     expiry_thresholds: Mutex<crate::ExpiryThresholds>,
@@ -70,7 +70,7 @@ impl Tls {
     /// # Errors
     /// As [`Tls::load`] and [`Tls::set_automatic`].
     pub fn load_with(settings: Settings, automatic: Automatic) -> Result<Self, LoadError> {
-        let configs = Configs::new(Source::read(settings, automatic, Mesh::default(), EcdhCurves::default())?)?;
+        let configs = Configs::new(ConfigInputs::read(settings, automatic, Mesh::default(), EcdhCurves::default())?)?;
         Ok(Self(Arc::new(Inner {
             current: ArcSwap::from_pointee(configs),
             reloading: Mutex::new(()),
@@ -150,7 +150,7 @@ impl Tls {
 
     /// Applies `change` and rebuilds the rustls configurations. The certificate files are not read again, so a broken file cannot block a
     /// change in memory, such as a renewed mesh certificate.
-    fn change(&self, change: impl FnOnce(&mut Source)) -> Result<(), LoadError> {
+    fn change(&self, change: impl FnOnce(&mut ConfigInputs)) -> Result<(), LoadError> {
         let _reloading = self.0.reloading.lock().unwrap_or_else(PoisonError::into_inner);
         let before = self.0.current.load();
         let mut source = before.source.clone();
@@ -167,7 +167,7 @@ impl Tls {
         let _reloading = self.0.reloading.lock().unwrap_or_else(PoisonError::into_inner);
         let before = self.0.current.load();
         let (settings, automatic) = of(&before);
-        let made = Source::read(settings, automatic, before.source.mesh.clone(), before.source.curves.clone())
+        let made = ConfigInputs::read(settings, automatic, before.source.mesh.clone(), before.source.curves.clone())
             .and_then(|mut source| {
                 source.admits_anonymous_clients = before.source.admits_anonymous_clients;
                 self.note_held_back(source.keep_valid_certificates(&before.source, SystemTime::now()));
@@ -185,7 +185,7 @@ impl Tls {
         Ok(true)
     }
 
-    fn note_held_back(&self, held_back: Option<HeldBack>) {
+    fn note_held_back(&self, held_back: Option<RenewalRefusal>) {
         let earlier =
             std::mem::replace(&mut *self.0.held_back.lock().unwrap_or_else(PoisonError::into_inner), held_back);
         if let Some(new) = held_back.filter(|_| held_back != earlier) {
@@ -361,7 +361,7 @@ impl TlsExt for Tls {
     }
 
     fn set_mesh_leaf(&self, peering_name: &str, leaf: Pair) -> Result<(), LoadError> {
-        self.change(|Source { mesh, .. }| (mesh.peering_name, mesh.leaf) = (peering_name.to_owned(), Some(leaf)))
+        self.change(|ConfigInputs { mesh, .. }| (mesh.peering_name, mesh.leaf) = (peering_name.to_owned(), Some(leaf)))
     }
 
     fn admit_anonymous_clients(&self) -> Result<(), LoadError> {

@@ -20,7 +20,7 @@ use crate::{
 
 /// A rustls verifier that requires a client's certificate to chain to one of the trusted CAs in `pool`.
 #[derive(Debug)]
-pub(crate) struct Clients {
+pub(crate) struct ClientVerifier {
     pool: Pool,
     /// If true, a client without a certificate is accepted too.
     is_optional: bool,
@@ -39,14 +39,14 @@ pub enum ServerVerifier {
     ChainAndName(Pool),
 }
 
-impl Clients {
+impl ClientVerifier {
     /// Creates a verifier for rustls.
     pub(crate) fn shared(pool: &Pool, is_optional: bool) -> Arc<dyn ClientCertVerifier> {
         Arc::new(Self { pool: pool.clone(), is_optional })
     }
 }
 
-impl ClientCertVerifier for Clients {
+impl ClientCertVerifier for ClientVerifier {
     fn client_auth_mandatory(&self) -> bool {
         !self.is_optional
     }

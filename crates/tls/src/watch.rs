@@ -177,8 +177,8 @@ impl Watch {
 }
 
 /// Metadata that changes when a file is replaced, with links followed; `None` if it cannot be read.
-type Identity = Option<(u64, Option<SystemTime>, [i64; 4])>;
-type Identities = BTreeMap<PathBuf, Identity>;
+type FileStamp = Option<(u64, Option<SystemTime>, [i64; 4])>;
+type Identities = BTreeMap<PathBuf, FileStamp>;
 
 fn identities(files: Vec<PathBuf>) -> Identities {
     files
@@ -188,7 +188,7 @@ fn identities(files: Vec<PathBuf>) -> Identities {
         .collect()
 }
 
-fn identity(about: io::Result<fs::Metadata>) -> Identity {
+fn identity(about: io::Result<fs::Metadata>) -> FileStamp {
     let about = about.ok()?;
     Some((about.len(), about.modified().ok(), system(&about)))
 }

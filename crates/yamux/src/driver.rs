@@ -25,7 +25,7 @@ use bytes::BufMut;
 pub use control::{Control, Incoming, PingError};
 use gather::Gather;
 pub use read_buffer::ReadBuffer;
-use rest::{Order, Rest};
+use rest::{IoOrder, Rest};
 pub use shared::ReplyBuffer;
 use shared::{Inner, Shared, Status};
 use std::cell::Cell;
@@ -172,11 +172,11 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
     /// Reads, writes and handles timeouts until the connection blocks. `Err` ends the session.
     fn run(&mut self, cx: &mut Context<'_>, mut status: Status) -> Result<(), End> {
         let order = self.rest.order(status.begins_exchange, &self.shared);
-        if order == Order::Wait {
+        if order == IoOrder::Wait {
             return Ok(());
         }
         // During a burst of calls, yield once so that the other callers can add their requests to this write.
-        if order == Order::Usual && status.begins_exchange && self.gather.yields() {
+        if order == IoOrder::Usual && status.begins_exchange && self.gather.yields() {
             cx.waker().wake_by_ref();
             return Ok(());
         }
@@ -195,7 +195,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
                 status.waiting > 0 || status.has_writers || status.can_frame || self.is_blocked || self.needs_flush;
             // With `ReadFirst`, all input is read before anything is written, because it may show that the peer has
             // closed the connection.
-            if has_output && !(reads_on && order == Order::ReadFirst) {
+            if has_output && !(reads_on && order == IoOrder::ReadFirst) {
                 let frames_requests = status.can_frame;
                 status = self.poll_output(cx).map_err(|error| Some(error.into()))?;
                 total += if frames_requests { status.request_bytes } else { 0 };

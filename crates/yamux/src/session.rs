@@ -86,7 +86,7 @@ pub struct Session<T> {
     keepalive: Option<Keepalive>,
     /// Time that the last answered ping took.
     round_trip_ms: u32,
-    transfers: Option<Box<writes::Transfers>>,
+    transfers: Option<Box<writes::BulkWrites>>,
     windows: ReceiveWindows,
     /// Received bytes of all streams that have not been consumed. The sum saturates, but only far above the budget with
     /// which it is compared.

@@ -130,7 +130,7 @@ pub(crate) fn on_flag(state: StreamState, flag: Flag) -> Result<StreamState, Vio
 
 /// How a stream's data is read, which decides how its window is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reading {
+pub(crate) enum ReadMode {
     /// A stream of items, which the reader consumes at its own pace.
     Items,
     /// The stream carries calls whose replies are read whole.
@@ -152,7 +152,7 @@ pub(crate) struct Stream<T> {
     pub(crate) unacked: bool,
     /// True once this side has ended its writing. FIN is sent as soon as all buffered data has been sent.
     pub(crate) finishing: bool,
-    pub(crate) reading: Reading,
+    pub(crate) reading: ReadMode,
     pub(crate) backlog: Option<Box<Backlog>>,
     pub(crate) data: T,
 }

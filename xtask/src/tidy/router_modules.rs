@@ -77,7 +77,7 @@ const QUESTIONS_FOR_THE_CALLER: [&str; 9] = [
     "has_one_server(",
     "is_consuls(",
     ".caller.",
-    "Caller::",
+    "CallerKind::",
     "== Policy::",
     "!= Policy::",
     "Policy::SERVICE",

@@ -18,7 +18,7 @@ use tokio::{
 use super::{Counters, PendingCommands, Pool, PoolShared, resolve::resolve, staggered::staggered, streams};
 use crate::{
     Coordinate, Event, EventError, FailedProbe, KeyOperation, KeySummary, Member, Query, QueryError, QueryId,
-    QueryOptions, Snapshot, Stats, Tags, TagsTooLong, Trouble, serf::Unread,
+    QueryOptions, Snapshot, Stats, Tags, TagsTooLong, Trouble, serf::UndecodedMember,
 };
 
 /// Longest time that [`Pool::leave`] waits for this member's leave to be gossiped.
@@ -125,14 +125,14 @@ impl Pool {
     /// Returns all members, including this one, sorted by name.
     pub fn members(&self) -> Vec<Member> {
         let members = self.0.shared.serf.lock().unread_members("");
-        members.into_iter().map(Unread::read).collect()
+        members.into_iter().map(UndecodedMember::read).collect()
     }
 
     /// Returns the members that have a tag with this value, sorted by name. In a large pool it takes a fraction of the
     /// time of [`members`](Self::members).
     pub fn members_with_tag(&self, tag: &str, value: &str) -> Vec<Member> {
         let members = self.0.shared.serf.lock().unread_members(value);
-        members.into_iter().map(Unread::read).filter(|member| member.tag(tag) == value).collect()
+        members.into_iter().map(UndecodedMember::read).filter(|member| member.tag(tag) == value).collect()
     }
 
     /// Key with which this member encrypts, in base64; `None`: it has no keys.

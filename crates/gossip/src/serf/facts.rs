@@ -16,7 +16,7 @@ impl Serf {
     /// Returns members with their tags still encoded, so that the costly decoding can happen outside the lock. Unless
     /// `tag_value` is empty, it skips most members that have no tag with this value.
     #[cfg(feature = "tokio")]
-    pub(crate) fn unread_members(&self, tag_value: &str) -> Vec<super::Unread> {
+    pub(crate) fn unread_members(&self, tag_value: &str) -> Vec<super::UndecodedMember> {
         let rows = self.list.delegate.members.iter();
         rows.filter(|row| super::members::may_have_value(row.node.meta(), tag_value)).map(|row| row.unread()).collect()
     }

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     broadcasts::Broadcasts,
-    coordinate::{Coordinate, Measured},
+    coordinate::{Coordinate, MemberCoordinate},
     delegate::{Change, Delegate},
     message::{append, decode, source},
     node::{self, NAME_BYTES_MAX, Node},
@@ -148,7 +148,7 @@ impl Delegate for SerfState {
         let latencies = measured.as_ref().map(|measured| measured.latencies()).unwrap_or_default();
         let before = self.vivaldi.own().clone();
         if let Some(latencies) = self.vivaldi.learn(latencies, &coordinate, round_trip, &mut self.random) {
-            *measured = Some(Box::new(Measured::new(&coordinate, latencies)));
+            *measured = Some(Box::new(MemberCoordinate::new(&coordinate, latencies)));
             self.adjustment = before.distance(self.vivaldi.own());
         }
     }

@@ -3,7 +3,7 @@ use std::{borrow::Borrow, cmp::Ordering, collections::BTreeMap, sync::Arc, time:
 
 use super::members::{Member, Status, decode_tags};
 use crate::{
-    coordinate::Measured,
+    coordinate::MemberCoordinate,
     moment::{Epoch, Moment},
     shared_node::SharedNode,
 };
@@ -18,7 +18,7 @@ pub(super) struct RosterEntry {
     /// Time of the last change of its state.
     pub(super) since: Moment,
     /// Its network coordinate and recent round-trip times, or `None` if it has not been probed yet.
-    pub(super) measured: Option<Box<Measured>>,
+    pub(super) measured: Option<Box<MemberCoordinate>>,
 }
 
 /// A member's record as a map key that compares by name.
@@ -69,7 +69,7 @@ pub(super) struct Row<'a> {
 }
 
 /// A copy of a member whose tags are not decoded yet.
-pub(crate) struct Unread {
+pub(crate) struct UndecodedMember {
     node: SharedNode,
     status: Status,
     since: Instant,
@@ -80,8 +80,8 @@ impl Row<'_> {
         self.epoch.instant(self.known.since)
     }
 
-    pub(super) fn unread(&self) -> Unread {
-        Unread { node: self.node.clone(), status: self.known.status, since: self.since() }
+    pub(super) fn unread(&self) -> UndecodedMember {
+        UndecodedMember { node: self.node.clone(), status: self.known.status, since: self.since() }
     }
 
     pub(super) fn member(&self) -> Member {
@@ -89,7 +89,7 @@ impl Row<'_> {
     }
 }
 
-impl Unread {
+impl UndecodedMember {
     /// Decodes the tags.
     pub(crate) fn read(self) -> Member {
         let Self { node, status, since } = self;
@@ -132,7 +132,7 @@ impl Roster {
     ///
     /// They change with every probe and are not part of a [`Member`], so this does not increment `revision`, which would invalidate cached
     /// member lists.
-    pub(super) fn measured_mut(&mut self, name: &str) -> Option<&mut Option<Box<Measured>>> {
+    pub(super) fn measured_mut(&mut self, name: &str) -> Option<&mut Option<Box<MemberCoordinate>>> {
         self.members.get_mut(name.as_bytes()).map(|known| &mut known.measured)
     }
 

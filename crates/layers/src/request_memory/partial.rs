@@ -69,7 +69,7 @@ pub enum Pace {
 /// [due](Self::poll_due). It calls [`end`](Self::end) when the message is whole or its stream has closed.
 pub struct PartialMessages<K> {
     memory: Arc<RequestMemory>,
-    messages: HashMap<K, Message>,
+    messages: HashMap<K, PartialMessage>,
     grants: Option<Arc<Mutex<Grants<K>>>>,
     timer: Option<Pin<Box<Sleep>>>,
     /// The number of periodic stall checks since any message on the connection last made progress.
@@ -77,7 +77,7 @@ pub struct PartialMessages<K> {
 }
 
 #[derive(Default)]
-struct Message {
+struct PartialMessage {
     number: u32,
     /// The message's size when it last made progress.
     moved_at_bytes: usize,
@@ -114,7 +114,7 @@ impl<K: Copy + Eq + Hash + Send + 'static> PartialMessages<K> {
     /// meanwhile.
     pub fn pace(&mut self, stream: K, progress: MessageProgress) -> Pace {
         let MessageProgress { number, arrived, missing, has_window, method } = progress;
-        let new = || Message { number, moved_at_bytes: arrived, ..Message::default() };
+        let new = || PartialMessage { number, moved_at_bytes: arrived, ..PartialMessage::default() };
         let message = self.messages.entry(stream).or_insert_with(new);
         if message.number != number {
             *message = new();
@@ -176,7 +176,7 @@ impl<K: Copy + Eq + Hash + Send + 'static> PartialMessages<K> {
         if self.messages.is_empty() {
             return None;
         }
-        let Message { reservation, outgrown, .. } = self.messages.remove(&stream)?;
+        let PartialMessage { reservation, outgrown, .. } = self.messages.remove(&stream)?;
         let mut reservation = reservation.filter(Reservation::is_granted).or(outgrown)?;
         reservation.shrink_to(bytes);
         Some(reservation)

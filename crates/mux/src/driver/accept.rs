@@ -181,7 +181,7 @@ pub async fn serve_from(
 ) {
     let dispatcher = Dispatcher::new(rules, Arc::clone(&registry));
     let (admission, limit) = (dispatcher.rules.admission(), dispatcher.rules.settings().max_conns_per_client);
-    let clients = Clients::default();
+    let clients = SharedClientCounts::default();
     let failed = metrics::counter!(metric::RPC_ACCEPT_FAILED.name);
     // Every connection's task holds a receiver. `closed` returns when the last one is dropped.
     let (alive, receiver) = watch::channel(());
@@ -257,9 +257,9 @@ fn is_out_of_descriptors(error: &io::Error) -> bool {
 
 /// The number of connections of each client.
 #[derive(Default)]
-pub(super) struct Clients(Arc<Mutex<ClientCounts>>);
+pub(super) struct SharedClientCounts(Arc<Mutex<ClientCounts>>);
 
-impl Clients {
+impl SharedClientCounts {
     /// Returns an id that distinguishes this listener from the server's other listeners.
     pub(super) fn listener(&self) -> usize {
         Arc::as_ptr(&self.0).addr()

@@ -23,7 +23,7 @@ use tokio::{
 
 use super::{
     Entry, Registry,
-    accept::{ClientSlot, Clients},
+    accept::{ClientSlot, SharedClientCounts},
     brief_yield::yield_briefly,
     detect::begins_http1,
     lingering_close::{self, LINGERING_CLOSE_MAX},
@@ -93,7 +93,7 @@ pub trait MultiplexedConnections: Send + Sync {
 pub struct Arrival<'l> {
     pub(super) io: Transport,
     pub(super) peer: SocketAddr,
-    pub(super) clients: &'l Clients,
+    pub(super) clients: &'l SharedClientCounts,
     /// Maximum number of connections for each client. Zero means no limit.
     pub(super) limit: usize,
     pub(super) registry: &'l Arc<Registry>,

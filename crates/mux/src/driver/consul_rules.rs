@@ -7,7 +7,7 @@ use {proconsul_tls::Incoming, tokio_rustls::rustls::ServerConfig};
 
 use super::{
     Accepted, Entry, OwnProtocol, Registry, Serve, ServingOwn, Settings, Stream,
-    accept::Clients,
+    accept::SharedClientCounts,
     admission::{Admit, Admitted, Arrival, Placement},
     detect::Choice,
     reserve::{RESERVED_CONNECTIONS_PER_SERVER, Reserve},
@@ -21,7 +21,7 @@ pub struct ConsulRules<H> {
     registry: Arc<Registry>,
     handler: H,
     /// Counts the extra connections that other servers have opened from the capacity reserved for Raft.
-    reserved: Clients,
+    reserved: SharedClientCounts,
 }
 
 impl<H: Serve> ConsulRules<H> {
@@ -30,7 +30,7 @@ impl<H: Serve> ConsulRules<H> {
         for protocol in handler.own_protocols().iter().filter(|own| !own.is_available(&handler, &settings)) {
             tracing::error!(?protocol, "an own protocol is never served: TLS or a served route has its byte or name");
         }
-        Self { settings, registry, handler, reserved: Clients::default() }
+        Self { settings, registry, handler, reserved: SharedClientCounts::default() }
     }
 
     /// Returns the runtime, connection slots and file descriptors that are set aside for Raft traffic, if there are any and this is the

@@ -260,7 +260,7 @@ mod tests {
     use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
-    use crate::driver::{Serve, Settings, accept::Clients, consul_rules::ConsulRules};
+    use crate::driver::{Serve, Settings, accept::SharedClientCounts, consul_rules::ConsulRules};
 
     struct Nobody;
 
@@ -283,7 +283,7 @@ mod tests {
             Dispatcher::new(ConsulRules::new(Settings::default(), Arc::clone(&registry), Nobody), registry);
         let registration = dispatcher.registry.register(address);
         let entry = Arc::clone(&registration.entry);
-        let slot = Clients::default().take(address.ip(), 0).expect("a slot");
+        let slot = SharedClientCounts::default().take(address.ip(), 0).expect("a slot");
         let guard = ConnectionGuard { registration, _slot: slot, _alive: watch::channel(()).1 };
         let (one, two) = (TcpStream::connect(address).await, TcpStream::connect(address).await);
         // The test handler's future holds only its `Accepted` argument, whose size is subtracted below.

@@ -34,14 +34,14 @@ pub struct Closed {
 /// Recently closed connections, grouped by the peer's IP address.
 #[derive(Debug, Default)]
 pub(super) struct History {
-    peers: HashMap<Option<IpAddr>, Peer>,
+    peers: HashMap<Option<IpAddr>, PeerHistory>,
     /// The peers, ordered by when each last closed a connection. The first peer is the next to be evicted.
     by_last_close: BTreeMap<u64, Option<IpAddr>>,
     sequence: u64,
 }
 
 #[derive(Debug, Default)]
-struct Peer {
+struct PeerHistory {
     last_close: u64,
     /// Ordered by time, the newest last.
     closes: Vec<Closed>,

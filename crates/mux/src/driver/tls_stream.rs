@@ -20,7 +20,7 @@ use tokio_rustls::rustls::{
     CommonState, ServerConfig, client::UnbufferedClientConnection, server::UnbufferedServerConnection,
 };
 
-use self::session::{INCOMPLETE_BYTES_MAX, Session, Side};
+use self::session::{INCOMPLETE_BYTES_MAX, Session, UnbufferedConnection};
 
 /// Minimum size of a read from the socket: one full TLS record with its overhead.
 ///
@@ -92,7 +92,7 @@ pub async fn connect_tls<IO: AsyncRead + AsyncWrite + Unpin>(
     Ok((stream, server))
 }
 
-impl<IO, S: Side> TlsStream<IO, S> {
+impl<IO, S: UnbufferedConnection> TlsStream<IO, S> {
     /// Returns what the handshake has agreed on.
     pub(super) fn state(&self) -> &CommonState {
         self.session.state()
@@ -120,7 +120,7 @@ impl<IO, S: Side> TlsStream<IO, S> {
     }
 }
 
-impl<IO: AsyncRead + AsyncWrite + Unpin, S: Side> TlsStream<IO, S> {
+impl<IO: AsyncRead + AsyncWrite + Unpin, S: UnbufferedConnection> TlsStream<IO, S> {
     /// Continues the handshake; ready when it is complete and its last records are sent.
     pub(super) fn poll_handshake(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         loop {
@@ -206,7 +206,7 @@ fn consume(buffer: &mut BytesMut, count: usize) {
     }
 }
 
-impl<IO: AsyncRead + AsyncWrite + Unpin, S: Side> AsyncRead for TlsStream<IO, S> {
+impl<IO: AsyncRead + AsyncWrite + Unpin, S: UnbufferedConnection> AsyncRead for TlsStream<IO, S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = &mut *self;
         let before = into.filled().len();
@@ -234,7 +234,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, S: Side> AsyncRead for TlsStream<IO, S>
     }
 }
 
-impl<IO: AsyncRead + AsyncWrite + Unpin, S: Side> AsyncWrite for TlsStream<IO, S> {
+impl<IO: AsyncRead + AsyncWrite + Unpin, S: UnbufferedConnection> AsyncWrite for TlsStream<IO, S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, plaintext: &[u8]) -> Poll<io::Result<usize>> {
         let plaintext = &plaintext[..plaintext.len().min(TRANSFER_BYTES_MAX)];
         self.poll_encrypt(cx, |session, records| Ok((plaintext.len(), session.encrypt(plaintext, records)?)))

@@ -21,7 +21,7 @@ use super::{Payload, Types, bursts::Bursts, log_id, network::Link, position};
 use crate::{
     Position,
     connection::Activity,
-    node::{Append, Pipeline, Sent},
+    node::{Append, Pipeline, SendResult},
     tenure::{Follower, HeartbeatRun},
     timing::Timing,
 };
@@ -245,9 +245,9 @@ impl<'l, S: Stream<Item = EngineRequest> + Unpin> Replication<'l, S> {
         let last = append.last();
         let purpose = if has_entries { RequestPurpose::Entries(last) } else { RequestPurpose::CommitIndex(last) };
         match self.link.replica.send(&mut self.link.peer, &mut self.pipeline, append, purpose).await {
-            Ok(Sent::InFlight) => None,
-            Ok(Sent::AlreadyStored) => self.deliver(last),
-            Ok(Sent::LacksPrevious) => Some(Ok(Err(conflict(previous)))),
+            Ok(SendResult::InFlight) => None,
+            Ok(SendResult::AlreadyStored) => self.deliver(last),
+            Ok(SendResult::LacksPrevious) => Some(Ok(Err(conflict(previous)))),
             Err(error) => Some(Err(error)),
         }
     }
@@ -319,7 +319,7 @@ impl<'l, S: Stream<Item = EngineRequest> + Unpin> Replication<'l, S> {
         }
         self.accepted_probe = None;
         let append = Append { term: *term, previous: probe.previous, entries: Vec::new(), commit: probe.commit };
-        let Ok(Sent::LacksPrevious) =
+        let Ok(SendResult::LacksPrevious) =
             replica.send(peer, &mut self.pipeline, append, RequestPurpose::Probe(probe)).await
         else {
             return None;

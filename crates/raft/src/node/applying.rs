@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// The content of a snapshot that is withheld from the state machine until it is known to be committed, if there is such a snapshot.
-pub(super) type HeldBack = Option<Arc<dyn Image>>;
+pub(super) type WithheldSnapshot = Option<Arc<dyn Image>>;
 
 impl Node {
     /// Applies committed entries, and calls `respond` on the same thread with their outputs. An error or a panic of the state machine
@@ -67,7 +67,7 @@ impl Node {
         })
     }
 
-    fn apply_now(&self, held: &mut HeldBack, entries: &[Entry], awaited: &[bool]) -> io::Result<Vec<Output>> {
+    fn apply_now(&self, held: &mut WithheldSnapshot, entries: &[Entry], awaited: &[bool]) -> io::Result<Vec<Output>> {
         let (Some(last), began) = (entries.last(), Instant::now()) else { return Ok(Vec::new()) };
         if self.stopped.is_set() {
             return Err(Error::Shutdown.into());
@@ -130,7 +130,7 @@ impl Node {
         }
     }
 
-    fn release(&self, held: &mut HeldBack) {
+    fn release(&self, held: &mut WithheldSnapshot) {
         if let Some(image) = held.take() {
             let last = self.state().applied;
             self.replace(last, image);

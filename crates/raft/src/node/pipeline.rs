@@ -15,7 +15,7 @@ use crate::{
     Entry, Position,
     connection::{Activity, Connection, STALL_MAX},
     engine::BATCH_ENTRIES_MAX,
-    pacing::Pace,
+    pacing::BatchLimits,
     tenure::Stamp,
 };
 
@@ -62,7 +62,7 @@ pub(crate) struct Pipeline<T> {
     batches: u32,
     bytes: usize,
     /// The pacing limits (minimum interval and window) that applied when the newest batch of entries was sent.
-    pace: Pace,
+    pace: BatchLimits,
     last_response: Instant,
 }
 
@@ -73,7 +73,7 @@ impl<T> Pipeline<T> {
             in_flight: VecDeque::new(),
             batches: 0,
             bytes: 0,
-            pace: Pace::ONE_AT_A_TIME,
+            pace: BatchLimits::ONE_AT_A_TIME,
             last_response: Instant::now(),
         }
     }
@@ -82,7 +82,7 @@ impl<T> Pipeline<T> {
         self.in_flight.is_empty()
     }
 
-    pub(crate) fn pace(&self) -> Pace {
+    pub(crate) fn pace(&self) -> BatchLimits {
         self.pace
     }
 

@@ -32,7 +32,7 @@ pub(super) enum CommonEntry {
 }
 
 /// What became of an AppendEntries request that [`Replica::send`] was asked to send to a follower.
-pub(crate) enum Sent {
+pub(crate) enum SendResult {
     InFlight,
     /// The follower is known to have all entries of the request already.
     AlreadyStored,
@@ -51,7 +51,7 @@ impl Replica {
         pipeline: &mut Pipeline<T>,
         append: Append,
         tag: T,
-    ) -> io::Result<Sent> {
+    ) -> io::Result<SendResult> {
         let term = append.term;
         self.try_send(peer, pipeline, append, tag).await.map_err(|error| self.abandon(peer, pipeline, term, error))
     }
@@ -98,31 +98,31 @@ impl Replica {
         pipeline: &mut Pipeline<T>,
         mut append: Append,
         tag: T,
-    ) -> io::Result<Sent> {
+    ) -> io::Result<SendResult> {
         if pipeline.is_empty() {
             let matched = match self.matched {
                 Some(matched) => matched,
                 None => match search(peer, append.term).await? {
                     CommonEntry::At(matched) => *self.matched.insert(matched),
-                    CommonEntry::Compacted { .. } => return Ok(Sent::LacksPrevious),
+                    CommonEntry::Compacted { .. } => return Ok(SendResult::LacksPrevious),
                 },
             };
             if matched.index < append.previous.index {
                 // The follower may have installed a snapshot since `matched` was determined, so ask whether it has the previous entry.
                 match peer.append(append.term, append.previous, Vec::new(), 0).await? {
                     Appended::Matched => {}
-                    Appended::Lacking { .. } => return Ok(Sent::LacksPrevious),
+                    Appended::Lacking { .. } => return Ok(SendResult::LacksPrevious),
                     Appended::Unrecognized { .. } => return Err(unrecognized()),
                 }
             } else if append.entries.last().is_some_and(|last| last.index <= matched.index) {
-                return Ok(Sent::AlreadyStored);
+                return Ok(SendResult::AlreadyStored);
             }
             // Skip the entries that the follower already has, because it may have compacted the entry before them and would reject the
             // request.
             append.previous = matched.max(append.previous);
             append.entries.retain(|entry| entry.index > append.previous.index);
         }
-        pipeline.push(peer, append, tag).await.map(|()| Sent::InFlight)
+        pipeline.push(peer, append, tag).await.map(|()| SendResult::InFlight)
     }
 }
 

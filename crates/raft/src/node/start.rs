@@ -63,7 +63,7 @@ pub enum StartError {
 }
 
 /// Content of Raft's directory.
-struct Opened {
+struct OpenedStorage {
     log: Log,
     recovered: Recovered,
     snapshots: Snapshots,
@@ -74,7 +74,7 @@ struct Opened {
     peers: Option<Configuration>,
 }
 
-fn open(disk: &Arc<dyn Disk>, options: &Options) -> Result<Opened, StartError> {
+fn open(disk: &Arc<dyn Disk>, options: &Options) -> Result<OpenedStorage, StartError> {
     let directory = &options.directory;
     let (mut log, mut recovered) = Log::open(Arc::clone(disk), directory, options.segment_bytes)?;
     let snapshots = Snapshots::open(Arc::clone(disk), directory)?;
@@ -90,7 +90,7 @@ fn open(disk: &Arc<dyn Disk>, options: &Options) -> Result<Opened, StartError> {
     let peers = peers.transpose().map_err(|reason| StartError::Peers { path, reason })?;
     let floor = promises::load_floor(&**disk, directory)?;
     let lease = promises::load_lease(&**disk, directory)?.unwrap_or(UNSTATED_LEASE);
-    Ok(Opened { log, recovered, snapshots, floor, lease, peers })
+    Ok(OpenedStorage { log, recovered, snapshots, floor, lease, peers })
 }
 
 impl Node {
@@ -113,7 +113,7 @@ impl Node {
         machine: Arc<dyn StateMachine>,
     ) -> Result<Arc<Self>, StartError> {
         let opening = (Arc::clone(&disk), options.clone());
-        let Opened { mut log, recovered, snapshots, floor, lease, peers } =
+        let OpenedStorage { mut log, recovered, snapshots, floor, lease, peers } =
             offload(&*disk, move || open(&opening.0, &opening.1)).await??;
         let Recovered { vote, start, last, terms, committed, .. } = recovered;
         let (header, started) = (Header::new(&options.id, &options.address), Instant::now());

@@ -109,7 +109,7 @@ impl Snapshots {
         configuration_at: Position,
     ) -> io::Result<SnapshotWriter> {
         let store = &self.0;
-        let unfinished = Unfinished { store: store.clone(), path: store.temporary(store.name(last)) };
+        let unfinished = UnfinishedSnapshot { store: store.clone(), path: store.temporary(store.name(last)) };
         store.disk.create_directory(&unfinished.path).at(&unfinished.path)?;
         let path = unfinished.path.join(STATE);
         let file = store.disk.create(&path).at(&path)?.into();
@@ -209,12 +209,12 @@ impl Store {
 }
 
 /// The directory of an unfinished snapshot. It is removed on drop, unless it has been renamed to its final name.
-struct Unfinished {
+struct UnfinishedSnapshot {
     store: Arc<Store>,
     path: PathBuf,
 }
 
-impl Drop for Unfinished {
+impl Drop for UnfinishedSnapshot {
     fn drop(&mut self) {
         disk::discard(&*self.store.disk, &self.path);
     }
@@ -230,7 +230,7 @@ pub struct SnapshotWriter {
     digest: Digest,
     /// Number of durable bytes; `None` once a sync has failed.
     synced: Option<u64>,
-    unfinished: Unfinished,
+    unfinished: UnfinishedSnapshot,
 }
 
 impl SnapshotWriter {
@@ -250,7 +250,7 @@ impl SnapshotWriter {
     pub fn finish(mut self) -> io::Result<SnapshotMeta> {
         self.flush()?;
         self.sync_from(0)?;
-        let Unfinished { store, path } = &self.unfinished;
+        let UnfinishedSnapshot { store, path } = &self.unfinished;
         Ok(store.publish(path, self.meta).at(path)?)
     }
 

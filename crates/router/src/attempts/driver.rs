@@ -17,7 +17,9 @@ use proconsul_trace::Span;
 use proconsul_types::internal::metric;
 use tokio::time::sleep;
 
-use super::{Attempts, Decision, End, FailedAttempt, Remaining, SendError, end::is_result, state::costs_budget};
+use super::{
+    Attempts, Decision, FailedAttempt, GiveUpReason, Remaining, SendError, end::is_result, state::costs_budget,
+};
 use crate::{
     Backoff, Policy,
     budget::RetryBudget,
@@ -90,9 +92,9 @@ pub struct Driver<'p> {
 }
 
 /// A guard that counts one attempt as waiting for a seemingly unresponsive server, until the guard is dropped.
-struct Suspicion<'d>(&'d AtomicUsize);
+struct SuspicionGuard<'d>(&'d AtomicUsize);
 
-type Running<'a, T> = Vec<BoxFuture<'a, Result<T, FailedAttempt>>>;
+type RunningAttempts<'a, T> = Vec<BoxFuture<'a, Result<T, FailedAttempt>>>;
 
 impl<'p> Driver<'p> {
     /// Creates the retry and hedging loop for one call. After a failure, the call is retried for up to `hold`, with `backoff` between the
@@ -135,7 +137,7 @@ impl<'p> Driver<'p> {
     /// When every attempt in flight has reported that, the call may start a hedged request at another server.
     pub fn suspect(&self) -> impl Send + use<'_, 'p> {
         self.suspected.fetch_add(1, Relaxed);
-        Suspicion(&self.suspected)
+        SuspicionGuard(&self.suspected)
     }
 
     pub(crate) fn plan(&self) -> &CallPlan<'p> {
@@ -182,7 +184,7 @@ impl<'p> Driver<'p> {
     async fn retry_and_hedge<'a, P: Picker>(
         &'a self,
         picker: &'a P,
-        mut running: Running<'a, P::Reply>,
+        mut running: RunningAttempts<'a, P::Reply>,
     ) -> Result<P::Reply, SendError> {
         loop {
             let mut uses_budget = true;
@@ -208,7 +210,7 @@ impl<'p> Driver<'p> {
                             // As in gRFC A6, the retries of a retry policy are throttled only if the user has configured a budget.
                             uses_budget = picker.with_budget(|budget| budget.is_configured);
                             if uses_budget && !self.withdraw(picker, Fact::Answered) {
-                                return Err(self.error(failure, End::Throttled));
+                                return Err(self.error(failure, GiveUpReason::Throttled));
                             }
                             self.wait_by_policy(picker, failure, backoff).await?;
                         }
@@ -250,7 +252,7 @@ impl<'p> Driver<'p> {
     async fn next_result<P: Picker>(
         &self,
         picker: &P,
-        running: &mut Running<'_, P::Reply>,
+        running: &mut RunningAttempts<'_, P::Reply>,
     ) -> Option<(usize, Result<P::Reply, FailedAttempt>)> {
         let pause = self.attempts_mut().hedge_pause(&self.plan, || picker.random());
         let mut timer = pause.filter(|pause| !pause.is_zero()).map(|pause| Box::pin(sleep(pause)));
@@ -293,14 +295,14 @@ impl<'p> Driver<'p> {
         loop {
             let pause = match next {
                 Ok(pause) if plan.reports_last_error() && pause >= self.time_left() => {
-                    return Err(self.error(failure, End::PauseTooLong));
+                    return Err(self.error(failure, GiveUpReason::PauseTooLong));
                 }
                 Ok(pause) => pause,
                 Err(end) => return Err(self.error(failure, end)),
             };
             let is_new_server = !pause.is_zero() && self.pause(picker, pause, class.remedy).await;
             if self.time_left().is_zero() {
-                return Err(self.error(failure, End::Deadline));
+                return Err(self.error(failure, GiveUpReason::Deadline));
             }
             // A retry takes no token from the retry budget if it adds no load, if it goes to a newly added server, or if a server rejected
             // the call and the call's throttling mode limits such retries by backoff alone.
@@ -337,7 +339,7 @@ impl<'p> Driver<'p> {
     ) -> Result<(), SendError> {
         Span::child("pause before retry").instrument(sleep(backoff.min(self.time_left()))).await;
         if self.time_left().is_zero() {
-            return Err(self.error(failure, End::Deadline));
+            return Err(self.error(failure, GiveUpReason::Deadline));
         }
         let has_fixed_server = picker.has_fixed_server();
         let mut attempts = self.attempts_mut();
@@ -365,12 +367,12 @@ impl<'p> Driver<'p> {
         deadline.map_or(Duration::MAX, |deadline| deadline.saturating_duration_since(now))
     }
 
-    fn error(&self, failure: FailedAttempt, end: End) -> SendError {
+    fn error(&self, failure: FailedAttempt, end: GiveUpReason) -> SendError {
         self.attempts_mut().error(&self.plan, failure, end)
     }
 }
 
-impl Drop for Suspicion<'_> {
+impl Drop for SuspicionGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Relaxed);
     }

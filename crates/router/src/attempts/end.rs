@@ -6,7 +6,7 @@
 //! - The caller drops the call.
 //! - A gRPC handler's error cannot be retried, so the caller [gets the response](is_final_response) that contains it.
 //!
-//! Any other call ends with a [`SendError`](super::SendError), which cannot be made without an [`End`].
+//! Any other call ends with a [`SendError`](super::SendError), which cannot be made without a [`GiveUpReason`].
 use super::FailedAttempt;
 use crate::{
     Cause, Code,
@@ -15,7 +15,7 @@ use crate::{
 
 /// The reason why a failed attempt is not retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum End {
+pub(crate) enum GiveUpReason {
     /// The error is the service's real answer, from a handler or a middleware's denial, and not a failure to reach the service. See
     /// [`is_result`].
     Result,

@@ -2,7 +2,7 @@
 //! modules can change a call's retry state.
 use std::time::Instant;
 
-use super::{Driver, End, FailedAttempt};
+use super::{Driver, FailedAttempt, GiveUpReason};
 use crate::{Cause, ServerId};
 
 impl Driver<'_> {
@@ -39,6 +39,6 @@ impl Driver<'_> {
     /// The time for which the call is retried (its hold time) is over, so `failure` ends the call.
     pub(crate) fn hold(&self, failure: FailedAttempt, now: Instant) -> Result<Option<Instant>, FailedAttempt> {
         let hold_left = self.attempts_mut().hold_left(self.plan(), failure.class(self.plan()), now);
-        if hold_left.is_zero() { Err(failure.ending(End::HoldOver)) } else { Ok(now.checked_add(hold_left)) }
+        if hold_left.is_zero() { Err(failure.ending(GiveUpReason::HoldOver)) } else { Ok(now.checked_add(hold_left)) }
     }
 }

@@ -1,4 +1,4 @@
-//! Decides whether and when a call is retried. [`End`] lists the reasons why a call is not retried.
+//! Decides whether and when a call is retried. [`GiveUpReason`] lists the reasons why a call is not retried.
 //!
 //! This module does no I/O. The call's retry loop reports events, passes in the time and random numbers, and carries out the decisions.
 //!
@@ -11,7 +11,7 @@
 use std::time::{Duration, Instant};
 
 use super::{
-    End, FailedAttempt, Remaining, SendError, count::AttemptCount, end::is_result, schedule::Schedule,
+    FailedAttempt, GiveUpReason, Remaining, SendError, count::AttemptCount, end::is_result, schedule::Schedule,
     servers::UsedServers,
 };
 #[cfg(feature = "grpc")]
@@ -98,8 +98,8 @@ impl Attempts {
         }
         let can_retry = can_send_again && self.count.allows_another(plan);
         let end = match is_result(plan, &failure, is_oldest) {
-            true => Some(End::Result),
-            false => (!has_rival && !can_retry).then_some(End::LastAttempt),
+            true => Some(GiveUpReason::Result),
+            false => (!has_rival && !can_retry).then_some(GiveUpReason::LastAttempt),
         };
         if let Some(end) = end {
             // If the last attempt has merely lost its connection, report the handler's error that an earlier attempt got. That error is
@@ -169,18 +169,18 @@ impl Attempts {
         left: Remaining,
         now: Instant,
         random: u64,
-    ) -> Result<Duration, End> {
+    ) -> Result<Duration, GiveUpReason> {
         let class = failure.class(plan);
         // Check this first, so that none of the retry rules below can make a write run twice.
         if !is_safe_to_repeat(plan, class) {
-            return Err(End::NotRepeatable);
+            return Err(GiveUpReason::NotRepeatable);
         }
         failure.end.map_or(Ok(()), Err)?;
         match class.remedy {
-            Remedy::Report => return Err(End::NoRemedy),
+            Remedy::Report => return Err(GiveUpReason::NoRemedy),
             Remedy::DialOtherServer | Remedy::FindLeader if left <= Remaining::Untried => return Ok(Duration::ZERO),
-            _ if plan.retries == Retries::Transparent => return Err(End::NoRetries),
-            _ if left == Remaining::Nothing => return Err(End::Down),
+            _ if plan.retries == Retries::Transparent => return Err(GiveUpReason::NoRetries),
+            _ if left == Remaining::Nothing => return Err(GiveUpReason::Down),
             _ => {}
         }
         // A blocking query that had been waiting at a working server for a long time starts its backoff and its limits afresh.
@@ -193,7 +193,7 @@ impl Attempts {
         let by_remedy = match class.remedy {
             #[cfg(feature = "grpc")]
             Remedy::ServiceConfig(fixed) => {
-                Some(pause_after_attempts(fixed, self.count.made, random).ok_or(End::LastAttempt)?)
+                Some(pause_after_attempts(fixed, self.count.made, random).ok_or(GiveUpReason::LastAttempt)?)
             }
             _ if left == Remaining::WithLeader && class.server == ServerEffect::LacksLeader => Some(Duration::ZERO),
             _ => self.has_other_server(plan, class, left, now).then_some(before_other),
@@ -202,7 +202,7 @@ impl Attempts {
             // The failed attempt's gRPC status carries a server pushback (`grpc-retry-pushback-ms`), perhaps from a proxy or another gRPC
             // library. Wait that long before the retry, or give up if the time for which this call may be retried would be over by then.
             Some(Pushback::RetryAfter(pause)) if class.may_be_lost => {
-                (pause <= self.schedule.hold_left(plan, class, now)).then_some(pause).ok_or(End::HoldOver)
+                (pause <= self.schedule.hold_left(plan, class, now)).then_some(pause).ok_or(GiveUpReason::HoldOver)
             }
             _ => by_remedy.map_or_else(|| self.pause(plan, class, left, now, random), Ok),
         }
@@ -230,13 +230,13 @@ impl Attempts {
         left: Remaining,
         now: Instant,
         random: u64,
-    ) -> Result<Duration, End> {
+    ) -> Result<Duration, GiveUpReason> {
         if plan.retries != Retries::WithBackoff
             || matches!(class.remedy, Remedy::OtherServerOrReport | Remedy::HealthyServerOrReport)
         {
-            return Err(End::NoServerLeft);
+            return Err(GiveUpReason::NoServerLeft);
         }
-        let pause = self.schedule.pause(plan, class, now, random).ok_or(End::HoldOver)?;
+        let pause = self.schedule.pause(plan, class, now, random).ok_or(GiveUpReason::HoldOver)?;
         // After this backoff, the call may normally try every server again. But if servers are rejecting it and a healthy one is still
         // untried, keep the list of tried servers, so that the call moves on to a new server after each backoff.
         if !class.is_paced || left > Remaining::Healthy {
@@ -266,7 +266,7 @@ impl Attempts {
     }
 
     /// Returns the error of a call that ends with this failure.
-    pub(super) fn error(&mut self, plan: &CallPlan<'_>, failure: FailedAttempt, end: End) -> SendError {
+    pub(super) fn error(&mut self, plan: &CallPlan<'_>, failure: FailedAttempt, end: GiveUpReason) -> SendError {
         tracing::trace!(?end, "a call has no further attempt");
         let code = failure.class(plan).code;
         let FailedAttempt { cause, server, .. } = failure;
@@ -278,7 +278,7 @@ impl Attempts {
             server: server.map(|(_, server)| server),
             attempts: self.count.made,
             attempts_sent,
-            is_timeout: is_timeout || end == End::Deadline,
+            is_timeout: is_timeout || end == GiveUpReason::Deadline,
             code,
         }
     }

@@ -260,12 +260,22 @@ fn a_servers_hold_time_counts_and_a_blocking_query_outlasts_failures_that_are_mi
 fn a_call_that_is_not_retried_has_a_reason() {
     let (now, service) = (Instant::now(), read(&Policy::SERVICE));
     for (rules, cause, left, expected) in [
-        (Rules { is_repeatable: false, ..service }, Cause::ClosedByPeer, Remaining::Healthy, End::NotRepeatable),
-        (service, Cause::TimedOut(SEC), Remaining::Healthy, End::NoRemedy),
-        (Rules { persistence: Persistence::Once, ..service }, refused(), Remaining::Healthy, End::NoRetries),
-        (service, refused(), Remaining::Nothing, End::Down),
-        (Rules { persistence: Persistence::EachServerOnce, ..service }, refused(), Remaining::Tried, End::NoServerLeft),
-        (read(&Policy::CONSUL_AGENT), WireText::LEADER_NOT_TRACKED.into(), Remaining::Tried, End::HoldOver),
+        (
+            Rules { is_repeatable: false, ..service },
+            Cause::ClosedByPeer,
+            Remaining::Healthy,
+            GiveUpReason::NotRepeatable,
+        ),
+        (service, Cause::TimedOut(SEC), Remaining::Healthy, GiveUpReason::NoRemedy),
+        (Rules { persistence: Persistence::Once, ..service }, refused(), Remaining::Healthy, GiveUpReason::NoRetries),
+        (service, refused(), Remaining::Nothing, GiveUpReason::Down),
+        (
+            Rules { persistence: Persistence::EachServerOnce, ..service },
+            refused(),
+            Remaining::Tried,
+            GiveUpReason::NoServerLeft,
+        ),
+        (read(&Policy::CONSUL_AGENT), WireText::LEADER_NOT_TRACKED.into(), Remaining::Tried, GiveUpReason::HoldOver),
     ] {
         assert_eq!(Attempts::new(now).next(&rules.plan(), &cause.into(), left, now, 0), Err(expected));
     }

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Instant};
 use fastrand::Rng;
 
 use super::{
-    Directory, Listed, NoRoute, Pick, SERVERS_MAX, ServerId, ServerList,
+    Directory, ListedServer, NoRoute, Pick, SERVERS_MAX, ServerId, ServerList,
     connectivity::{Connectivity, DialScope, Protocol, Unready},
     faults::SelectionMode,
 };
@@ -364,7 +364,7 @@ impl ServerList {
 
     /// Returns the servers that a call may go to. Of a very long list, that is this client's random [`SERVERS_MAX`], unless a hash key or a
     /// fixed order must lead every client to the same server.
-    fn candidates(&self, choice: Choice<'_>) -> &[Listed] {
+    fn candidates(&self, choice: Choice<'_>) -> &[ListedServer] {
         match self.servers.len() > SERVERS_MAX && !self.has_fixed_order(choice) {
             true => &self.servers[..SERVERS_MAX],
             false => &self.servers,
@@ -384,7 +384,7 @@ impl ServerList {
             Balance::StickyWrites | Balance::FirstListed => SelectionMode::Sticky,
             _ => SelectionMode::Spread,
         };
-        let fitness_of = move |listed: &Listed| {
+        let fitness_of = move |listed: &ListedServer| {
             let is_outlier = listed.repels(routing, self.calls, choice.method, now);
             let condition = Condition {
                 reachability: listed.reachability(choice, now),
@@ -441,7 +441,8 @@ impl ServerList {
         worst: Option<Connectivity>,
         now: Instant,
     ) -> Option<Selected> {
-        let stays_at = |first: &Listed| !first.is_replaced && (self.is_pinned() || !choice.avoid.contains(&first.id));
+        let stays_at =
+            |first: &ListedServer| !first.is_replaced && (self.is_pinned() || !choice.avoid.contains(&first.id));
         let is_only = self.servers.len() == 1 && worst.is_none();
         if is_only || choice.keeps_first_server && self.servers.first().is_some_and(stays_at) {
             return Some(Selected { server: 0, turn_of: None });
@@ -507,7 +508,7 @@ impl ServerList {
     }
 
     /// Counts an attempt at the selected server, and returns that server.
-    fn take(&mut self, selected: Selected, balance: Balance, choice: Choice<'_>, now: Instant) -> &mut Listed {
+    fn take(&mut self, selected: Selected, balance: Balance, choice: Choice<'_>, now: Instant) -> &mut ListedServer {
         let Selected { server: mut at, turn_of } = selected;
         self.count_attempt(at, choice.method, now);
         // A leader-only call does not advance the round robin, which would otherwise skip the leader for the calls that any server can
@@ -536,7 +537,7 @@ impl ServerList {
     }
 }
 
-impl Listed {
+impl ListedServer {
     /// Returns true if this call has just failed to reach the server. The call can then avoid the server before its circuit breaker opens.
     fn was_unreachable(&self, choice: Choice<'_>) -> bool {
         self.health.failures > 0 && choice.avoid.contains(&self.id)

@@ -20,7 +20,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{BreakerChange, Directory, Listed, Peer, SERVERS_MAX, ServerId, ServerList};
+use super::{BreakerChange, Directory, ListedServer, Peer, SERVERS_MAX, ServerId, ServerList};
 use crate::picker::Balance;
 
 /// The protocol of a connection. A server has a separate connection state for each protocol, because it may speak only one of them.
@@ -118,7 +118,7 @@ impl Subchannel {
     }
 }
 
-impl Listed {
+impl ListedServer {
     pub(crate) fn is_ready(&self, protocol: Protocol) -> bool {
         matches!(&self.subchannels[protocol as usize], Subchannel::Connected(_, is_open) if is_open())
     }
@@ -152,7 +152,7 @@ impl Directory {
         DialScope::Lists((0..lists).collect(), if self.has_fixed_order() { usize::MAX } else { SERVERS_MAX })
     }
 
-    pub(crate) fn in_scope<'a>(&'a self, datacenter: &str, scope: &'a DialScope) -> Vec<&'a [Listed]> {
+    pub(crate) fn in_scope<'a>(&'a self, datacenter: &str, scope: &'a DialScope) -> Vec<&'a [ListedServer]> {
         let lists = self.datacenters.get(datacenter).map_or(&[][..], Vec::as_slice);
         match scope {
             DialScope::Server(id) => {
@@ -180,7 +180,7 @@ impl Directory {
         first: DialNumber,
         now: Instant,
     ) -> DialProgress {
-        let (mut progress, mut next) = (DialProgress::default(), None::<&Listed>);
+        let (mut progress, mut next) = (DialProgress::default(), None::<&ListedServer>);
         for listed in self.in_scope(datacenter, scope).into_iter().flatten() {
             match listed.connectivity(protocol, now) {
                 Connectivity::Ready | Connectivity::Connecting => {
@@ -253,7 +253,7 @@ impl ServerList {
         result: Result<IsOpen, FailedDial>,
         now: Instant,
     ) -> Option<BreakerChange> {
-        let Listed { health, subchannels, has_connected, .. } = self.by_id(id)?;
+        let ListedServer { health, subchannels, has_connected, .. } = self.by_id(id)?;
         let (was_left_out, subchannel) = (health.is_left_out(), &mut subchannels[protocol as usize]);
         let number = std::mem::take(subchannel).number()?;
         let mut has_returned = false;

@@ -16,7 +16,7 @@
 //! Calls with a key, and calls under `FirstListed`, avoid an outlier only if it seems to be a proxy that cannot reach its backend.
 use std::time::{Duration, Instant};
 
-use super::{Directory, Listed, Pick, ServerId, ServerList};
+use super::{Directory, ListedServer, Pick, ServerId, ServerList};
 use crate::status::{Code, FinalStatus};
 
 /// Duration of an outlier's first ejection. As in gRFC A50, each consecutive ejection lasts this much longer.
@@ -53,7 +53,7 @@ const MISSING_METHODS_MAX: usize = 16;
 
 /// An attempt that a server has received, and that has finished.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Finished<'a> {
+pub(crate) struct FinishedAttempt<'a> {
     pub(crate) status: FinalStatus<'a>,
     /// The latency, if this was a unary call. It is recorded only if the call succeeded.
     pub(crate) latency: Option<Duration>,
@@ -205,7 +205,7 @@ pub(super) struct MissingMethod {
     calls_to_trial: u64,
 }
 
-impl Listed {
+impl ListedServer {
     /// Returns true if outlier detection diverts this call to other servers. `attempt` is the current value of the list's attempt counter.
     pub(super) fn repels(&self, routing: SelectionMode, attempt: u64, method: &str, now: Instant) -> bool {
         let faults = &self.faults;
@@ -337,7 +337,7 @@ impl ServerList {
     /// makes round robin skip the server for that share.
     pub(super) fn count_inherited_turn(&mut self, at: usize) {
         let id = self.servers[at].id;
-        let mut weight_of = |counts: &dyn Fn(&Listed) -> bool| -> u64 {
+        let mut weight_of = |counts: &dyn Fn(&ListedServer) -> bool| -> u64 {
             let servers = self.active().iter().filter(|listed| counts(listed) && listed.takes_calls());
             servers.map(|listed| u64::from(listed.turn.weight)).sum()
         };
@@ -346,7 +346,7 @@ impl ServerList {
             return;
         }
         let answering = weight_of(&|listed| listed.id != id && !listed.faults.is_latest_a_fault);
-        let Listed { turn, faults, .. } = &mut self.servers[at];
+        let ListedServer { turn, faults, .. } = &mut self.servers[at];
         turn.inherit(outliers, answering);
         if faults.is_latest_a_fault {
             turn.settle(true);
@@ -358,7 +358,7 @@ impl ServerList {
     pub(crate) fn count_finished(
         &mut self,
         &Pick { id, began, .. }: &Pick,
-        Finished { status, latency, origin }: Finished<'_>,
+        FinishedAttempt { status, latency, origin }: FinishedAttempt<'_>,
         is_fault: bool,
         is_unavailable: bool,
         now: Instant,
@@ -440,7 +440,7 @@ impl ServerList {
         let siblings = self.active().iter().filter(|listed| listed.takes_calls());
         // A server that has not finished any call yet counts as having an error rate of 0 if it is idle. If its first calls are still in
         // flight it may be hanging, so it is ignored.
-        let rate_of = |listed: &Listed| listed.faults.rate.or((listed.load.in_flight == 0).then_some(0.0));
+        let rate_of = |listed: &ListedServer| listed.faults.rate.or((listed.load.in_flight == 0).then_some(0.0));
         let best = siblings.clone().filter_map(rate_of).fold(1.0, f64::min);
         let recent = siblings.filter(|listed| !listed.faults.owes_result || listed.faults.finished_at >= recent_since);
         let standard = recent.filter_map(rate_of).fold(1.0, f64::min);

@@ -9,7 +9,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{Choice, Directory, Listed, Peer, Protocol, SERVERS_MAX, ServerId, ServerList, connectivity::Connectivity};
+use super::{
+    Choice, Directory, ListedServer, Peer, Protocol, SERVERS_MAX, ServerId, ServerList, connectivity::Connectivity,
+};
 use crate::picker::{balancer::mix, priority};
 
 /// Maximum number of servers that a client keeps connected for each protocol. Any other server is dialled when round robin reaches it.
@@ -77,7 +79,7 @@ impl Directory {
             return kept;
         }
         for protocol in Protocol::ALL.into_iter().filter(|protocol| self.demand.is_balancing[*protocol as usize]) {
-            let rank = |listed: &Listed| mix(self.demand.seed ^ listed.identity);
+            let rank = |listed: &ListedServer| mix(self.demand.seed ^ listed.identity);
             let lists = self.lists_with_calls(lists, protocol, now);
             let servers = lists.iter().flat_map(|list| list.servers.iter().take(SERVERS_MAX));
             let mut servers: Vec<_> = servers.filter(|listed| listed.turn.weight > 0).collect();

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use super::{Directory, Pick};
 use crate::{
     ServerId,
-    directory::{Listed, ServerList},
+    directory::{ListedServer, ServerList},
 };
 
 /// If a server has had calls in flight for this long, it is asked more often whether it has a Raft leader. Slow calls may mean that the
@@ -71,7 +71,7 @@ impl ServerList {
     fn leader_checks(&mut self, has_routine_checks: bool, now: Instant, due: &mut Vec<Pick>) {
         // Do not ask a server whose circuit breaker is open whether it has a Raft leader, because the breaker already probes it. The
         // exception is a server at which blocking queries or streams still wait, since they may have to move.
-        let matters = |listed: &Listed| !listed.health.is_left_out() || listed.usage.waiting > 0;
+        let matters = |listed: &ListedServer| !listed.health.is_left_out() || listed.usage.waiting > 0;
         // If a server has answered "no Raft leader" twice and no other server is known to have a leader, ask all servers, to find one that
         // the calls could move to.
         let stranded = || {
@@ -82,7 +82,7 @@ impl ServerList {
         let is_searching = stranded().next().is_some();
         let is_search_urgent = stranded().any(|listed| listed.leader.is_urgent(now));
         for listed in self.servers.iter_mut().filter(|listed| matters(listed)) {
-            let Listed { load, leader, usage, .. } = listed;
+            let ListedServer { load, leader, usage, .. } = listed;
             let is_busy = load.in_flight > 0;
             let holds_calls = is_busy && *usage.busy_since.get_or_insert(now) + HELD_AFTER <= now;
             let is_in_use = has_routine_checks && (is_busy || usage.is_recent || usage.waiting > 0);

@@ -10,7 +10,7 @@ use fastrand::Rng;
 use super::{Directory, Pick};
 use crate::{
     Area, NoRoute, ServerId,
-    directory::{Listed, ServerList},
+    directory::{ListedServer, ServerList},
 };
 
 /// Minimum time between two rebalances of a server list. A rebalance shuffles the list, so that calls move to another server.
@@ -105,7 +105,9 @@ impl Directory {
 }
 
 /// Iterates over the servers of all `lists`, each paired with the gossip pool (LAN or WAN) of its list.
-fn listed<'l>(lists: impl IntoIterator<Item = &'l mut ServerList>) -> impl Iterator<Item = (Area, &'l mut Listed)> {
+fn listed<'l>(
+    lists: impl IntoIterator<Item = &'l mut ServerList>,
+) -> impl Iterator<Item = (Area, &'l mut ListedServer)> {
     lists.into_iter().flat_map(|list| {
         let area = list.area;
         list.servers.iter_mut().map(move |listed| (area, listed))

@@ -13,7 +13,7 @@ use crate::picker::{Balance, Load, RoundRobinState, key_of};
 
 /// One server's entry in a server list, with all the state that the client tracks for it.
 #[derive(Debug)]
-pub(crate) struct Listed {
+pub(crate) struct ListedServer {
     pub(crate) id: ServerId,
     pub(crate) server: ServerMeta,
     pub(crate) peer: Arc<Peer>,
@@ -91,7 +91,7 @@ pub(crate) struct ServerList {
     ///
     /// Servers beyond position [`SERVERS_MAX`] get calls only through consistent hashing of a call's key, or under the policy
     /// `Balance::FirstListed`.
-    pub(crate) servers: Vec<Listed>,
+    pub(crate) servers: Vec<ListedServer>,
     /// True if no server responded to the pings of the last rebalance, or if the list has never had a server.
     pub(crate) is_offline: bool,
     /// When the list is next shuffled, or `None` if that has not been scheduled yet.
@@ -135,7 +135,7 @@ impl ServerList {
     }
 
     /// Returns the first `SERVERS_MAX` servers, which are the subset over which this client balances calls without a key.
-    pub(crate) fn active(&mut self) -> &mut [Listed] {
+    pub(crate) fn active(&mut self) -> &mut [ListedServer] {
         let count = self.servers.len().min(SERVERS_MAX);
         &mut self.servers[..count]
     }
@@ -144,7 +144,7 @@ impl ServerList {
         self.servers.iter().position(|listed| listed.server.name == name)
     }
 
-    pub(crate) fn by_id(&mut self, id: ServerId) -> Option<&mut Listed> {
+    pub(crate) fn by_id(&mut self, id: ServerId) -> Option<&mut ListedServer> {
         self.servers.iter_mut().find(|listed| listed.id == id)
     }
 
@@ -167,11 +167,11 @@ impl ServerList {
                 listed.identity = identity_of(&server);
                 (listed.peer, listed.server, listed.has_failed) = (peer_of(&server), server, false);
             }
-            Some(at) => self.servers[at] = Listed::new(server, next_id),
+            Some(at) => self.servers[at] = ListedServer::new(server, next_id),
             None => {
                 // Do not over-allocate: an entry is large, and many clients have only one server.
                 self.servers.reserve_exact(1);
-                self.servers.push(Listed::new(server, next_id));
+                self.servers.push(ListedServer::new(server, next_id));
             }
         }
     }
@@ -269,7 +269,8 @@ impl ServerList {
     pub(super) fn mark_replaced(&mut self) {
         for at in 0..self.servers.len() {
             let listed = &self.servers[at];
-            let has_its_address = |other: &Listed| !other.has_failed && other.server.address == listed.server.address;
+            let has_its_address =
+                |other: &ListedServer| !other.has_failed && other.server.address == listed.server.address;
             self.servers[at].is_replaced = listed.has_failed && self.servers.iter().any(has_its_address);
         }
     }
@@ -288,7 +289,7 @@ fn peer_of(server: &ServerMeta) -> Arc<Peer> {
     })
 }
 
-impl Listed {
+impl ListedServer {
     fn new(server: ServerMeta, id: ServerId) -> Self {
         let peer = peer_of(&server);
         Self {

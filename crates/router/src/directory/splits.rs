@@ -12,7 +12,7 @@ use std::{
 
 use proconsul_members::ServerMeta;
 
-use super::{Area, Directory, Listed, Misfit, Peer, SERVERS_MAX, ServerId, ServerList, subset};
+use super::{Area, Directory, ListedServer, Misfit, Peer, SERVERS_MAX, ServerId, ServerList, subset};
 use crate::{
     picker::{Priority, RoundRobinState, Split},
     routes::{RequestHead, RouteAction, SplitGroup, SplitHeaders},
@@ -93,7 +93,7 @@ impl Directory {
         // There is one server list for each failover priority. Move the servers that have left a list into `spare`, so that another list
         // can take them over with their health and load. All others stay in place, so a server that is in several lists keeps its state in
         // each.
-        let mut spare: HashMap<String, Vec<Listed>> = HashMap::new();
+        let mut spare: HashMap<String, Vec<ListedServer>> = HashMap::new();
         for (at, list) in lists.iter_mut().enumerate() {
             let servers = priorities.get(at).into_iter().flat_map(|(_, priority)| &priority.servers);
             let names: HashSet<_> = servers.map(|(server, _)| &server.name).collect();
@@ -136,7 +136,7 @@ impl Directory {
         &mut self,
         list: &mut ServerList,
         priority: &Priority<ServerMeta>,
-        spare: &mut HashMap<String, Vec<Listed>>,
+        spare: &mut HashMap<String, Vec<ListedServer>>,
         replaced: &mut Replaced,
         now: Instant,
     ) {
@@ -149,7 +149,8 @@ impl Directory {
             }
             let at: Option<usize> = known.get(&server.name).copied().or_else(|| {
                 // This server comes from another list. Reset its place in the round robin, because each list runs a separate schedule.
-                list.servers.push(Listed { turn: RoundRobinState::default(), ..spare.get_mut(&server.name)?.pop()? });
+                list.servers
+                    .push(ListedServer { turn: RoundRobinState::default(), ..spare.get_mut(&server.name)?.pop()? });
                 Some(list.servers.len() - 1)
             });
             if at.is_some_and(|at| list.servers[at].server == *server && !list.servers[at].has_failed) {
@@ -176,7 +177,7 @@ impl Directory {
         }
         let kept =
             list.sticky.filter(|id| !keeps_list_order && list.servers.first().is_some_and(|first| first.id == *id));
-        let place_of = |listed: &Listed| places.get(&*listed.server.name).copied().unwrap_or_default();
+        let place_of = |listed: &ListedServer| places.get(&*listed.server.name).copied().unwrap_or_default();
         list.servers.sort_by_key(|listed| (Some(listed.id) != kept, place_of(listed).0));
         if !keeps_list_order {
             subset::keep_ready_server(&mut list.servers);

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{Area, Choice, Directory, Listed, Peer, Pick, Protocol, RetryBudget, ServerId};
+use super::{Area, Choice, Directory, ListedServer, Peer, Pick, Protocol, RetryBudget, ServerId};
 use crate::picker::{Balance, Fitness};
 
 /// Time between two health checks of a server that is in use, or that is not serving.
@@ -16,7 +16,7 @@ const HEALTH_CHECK_INTERVAL: Duration = Duration::from_millis(900);
 
 impl Directory {
     /// Returns the directory entry of an attempt's server, or `None` if that server has been removed.
-    pub(crate) fn listed(&mut self, pick: &Pick) -> Option<&mut Listed> {
+    pub(crate) fn listed(&mut self, pick: &Pick) -> Option<&mut ListedServer> {
         self.list_of(pick)?.by_id(pick.id)
     }
 
@@ -113,7 +113,8 @@ impl Directory {
         lists.flat_map(|list| &list.servers).map(|listed| (listed.server.name.as_str(), listed.id))
     }
 
-    /// Returns the service names that a server has reported as [not serving](Listed::not_serving), from all lists that contain the server.
+    /// Returns the service names that a server has reported as [not serving](ListedServer::not_serving), from all lists that contain the
+    /// server.
     pub(crate) fn not_serving(&self, server: &Peer) -> Vec<Box<str>> {
         let lists = self.datacenters.get(&server.datacenter).into_iter().flatten();
         let records = lists.flat_map(|list| &list.servers).filter(|listed| *listed.peer == *server);
@@ -122,7 +123,7 @@ impl Directory {
 
     /// Records a server's health report for a service in all lists that contain the server. Returns true if the status has changed.
     ///
-    /// See [`Listed::not_serving`] for the format of `name`.
+    /// See [`ListedServer::not_serving`] for the format of `name`.
     pub(crate) fn set_serving(&mut self, server: &Peer, name: &str, is_serving: bool, now: Instant) -> bool {
         let lists = self.datacenters.get_mut(&server.datacenter).into_iter().flatten();
         let records = lists.flat_map(|list| &mut list.servers).filter(|listed| *listed.peer == *server);

@@ -2,7 +2,7 @@
 //! chooses.
 use std::{cmp::Reverse, collections::HashMap};
 
-use super::{Listed, Protocol, SERVERS_MAX};
+use super::{ListedServer, Protocol, SERVERS_MAX};
 use crate::picker::{balancer::mix, key_of};
 
 /// The position and the weight of each server of a list, by name.
@@ -36,7 +36,7 @@ pub(super) fn put_first(places: &mut Places<'_>, seed: u64) {
 ///
 /// If none of them is connected, as can happen when a short list grows, this swaps a connected server in among them. Calls would otherwise
 /// wait for a dial.
-pub(super) fn keep_ready_server(servers: &mut [Listed]) {
+pub(super) fn keep_ready_server(servers: &mut [ListedServer]) {
     for protocol in Protocol::ALL {
         if let Some(at @ SERVERS_MAX..) = servers.iter().position(|listed| listed.is_ready(protocol)) {
             servers.swap(at, SERVERS_MAX - 1 - protocol as usize);

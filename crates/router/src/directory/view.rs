@@ -1,7 +1,7 @@
 //! A snapshot of the servers' state, for display and debugging.
 use std::{net::SocketAddr, sync::Arc, time::Duration, time::Instant};
 
-use super::{Area, Directory, Listed, ServerList, faults::SelectionMode};
+use super::{Area, Directory, ListedServer, ServerList, faults::SelectionMode};
 
 /// The state of a server, as its client knows it. If the client has a plain list of servers and no gossip, `area` and `datacenter` are the
 /// same for all its servers.
@@ -67,8 +67,8 @@ impl Directory {
         servers.chain(misfits).collect()
     }
 
-    fn remark(&self, list: &ServerList, listed: &Listed, now: Instant) -> Option<String> {
-        let Listed { health, faults, .. } = listed;
+    fn remark(&self, list: &ServerList, listed: &ListedServer, now: Instant) -> Option<String> {
+        let ListedServer { health, faults, .. } = listed;
         let mut remarks = Vec::new();
         let mut remark_since = |text: &str, since: Instant| {
             remarks.push(format!("{text} (for {} s)", now.saturating_duration_since(since).as_secs()));

@@ -26,7 +26,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{Directory, Listed, Pick, ServerId, ServerList};
+use super::{Directory, ListedServer, Pick, ServerId, ServerList};
 
 /// Name of the feature by which a server announces for how many seconds, at most, its TCP stack retransmits a write that it has forwarded
 /// to its leader.
@@ -71,7 +71,8 @@ impl Directory {
     /// was sent.
     pub(crate) fn write_given_up(&mut self, pick: &Pick, connection: Option<Weak<()>>, now: Instant) {
         let Some(list) = self.list_of(pick) else { return };
-        let is_still_used = |it: &Listed| it.id == pick.id && it.left_at.is_none_or(|left_at| left_at <= pick.began);
+        let is_still_used =
+            |it: &ListedServer| it.id == pick.id && it.left_at.is_none_or(|left_at| left_at <= pick.began);
         if let Some(position) = list.servers.iter().position(is_still_used)
             && (position == 0 || !list.is_pinned())
         {
@@ -113,7 +114,7 @@ impl Directory {
     }
 }
 
-impl Listed {
+impl ListedServer {
     /// Returns how long to wait, after this server has lost its Raft leader, until no cancelled or timed-out write that was sent through it
     /// can still reach the leader.
     fn delivery_time(&self, now: Instant) -> Duration {

@@ -23,7 +23,7 @@ use crate::{
         transport::{GrpcRequest, retryable_status},
     },
     policy::service_config::GrpcMethod,
-    pool::Progress,
+    pool::AttemptCallbacks,
     request::{Content, RpcRequest, Target},
     router::{Attempt, CONNECT, Connector, Exchange, MethodName, OpenCall, OpenSpan, RoutedCall},
 };

@@ -19,7 +19,7 @@ use super::{Http2Settings, connection::Connection};
 use crate::{
     Cause, Peer, Pool, Route,
     liveness::{Standing, now},
-    pool::{NoGreeting, Progress},
+    pool::{AttemptCallbacks, NoGreeting},
 };
 
 /// Time after which a call that waits for a dial checks the existing connections again.
@@ -75,7 +75,7 @@ impl Connections {
     ///
     /// If all connections are full and no further connection can be opened, it returns the least busy connection, on which the call will
     /// queue.
-    pub(crate) async fn get(self: &Arc<Self>, progress: &dyn Progress) -> Result<Arc<Connection>, Cause> {
+    pub(crate) async fn get(self: &Arc<Self>, progress: &dyn AttemptCallbacks) -> Result<Arc<Connection>, Cause> {
         let mut has_dialled = false;
         loop {
             let (began, dial, is_extra, is_responsive, has_others) = {

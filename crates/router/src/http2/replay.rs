@@ -29,9 +29,9 @@ pub(crate) const REPEATABLE_BYTES_MAX: usize = 16 << 20;
 const TIMED_PIECE_BYTES_MAX: usize = 16 << 10;
 
 /// A request body that every attempt sends from its beginning.
-pub(crate) struct Replay(Arc<Mutex<Source>>);
+pub(crate) struct Replay(Arc<Mutex<ReplayBuffer>>);
 
-struct Source {
+struct ReplayBuffer {
     body: Body,
     ended: bool,
     /// The retry buffer: the chunks that were sent so far, from the beginning of the body.
@@ -54,7 +54,7 @@ struct Source {
 
 /// The request's body for one attempt. It replays the buffered chunks, and then continues with the caller's body.
 pub(crate) struct AttemptBody {
-    source: Arc<Mutex<Source>>,
+    source: Arc<Mutex<ReplayBuffer>>,
     turn: u32,
     /// Number of buffered chunks that this attempt has sent.
     at: usize,
@@ -65,7 +65,7 @@ pub(crate) struct AttemptBody {
 impl Replay {
     pub(crate) fn new(body: Body, is_repeatable: bool) -> Self {
         let ended = body.is_end_stream();
-        Self(Arc::new(Mutex::new(Source {
+        Self(Arc::new(Mutex::new(ReplayBuffer {
             body,
             ended,
             kept: Vec::new(),
@@ -150,7 +150,7 @@ impl AttemptBody {
     }
 }
 
-impl Source {
+impl ReplayBuffer {
     /// Buffers a chunk of the request, so that a retry can resend it. If the buffer would exceed its limit, or the call cannot be retried
     /// any more (`settled`), the buffer is freed instead.
     fn keep(&mut self, piece: &Bytes) {

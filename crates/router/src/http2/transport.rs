@@ -27,7 +27,7 @@ use super::{
 use crate::{
     Cause,
     cause::Fact,
-    pool::{Progress, Queued, QueuedRequest},
+    pool::{AttemptCallbacks, QueuedHandle, QueuedRequest},
 };
 
 /// The header with which a retry or a hedged request tells the server the number of earlier attempts (gRFC A6).
@@ -81,7 +81,7 @@ impl GrpcRequest {
 
     /// Returns a copy of the request's head with the header changes and the path rewrite of the attempt's traffic split and route. Returns
     /// `None` if the attempt has neither.
-    pub(crate) fn changed_head(&self, progress: &dyn Progress) -> Result<Option<Box<Parts>>, Cause> {
+    pub(crate) fn changed_head(&self, progress: &dyn AttemptCallbacks) -> Result<Option<Box<Parts>>, Cause> {
         let (split, route) = (progress.split_headers(), progress.route());
         if split.is_none() && route.is_none() {
             return Ok(None);
@@ -109,7 +109,7 @@ impl GrpcRequest {
     pub(crate) async fn attempt(
         &self,
         server: &Arc<Connections>,
-        progress: &dyn Progress,
+        progress: &dyn AttemptCallbacks,
     ) -> Result<Response<AnswerBody>, Cause> {
         let changed = self.changed_head(progress)?;
         let head = changed.as_deref().unwrap_or(&self.parts);
@@ -130,7 +130,7 @@ impl GrpcRequest {
         head: &Parts,
         connection: Arc<Connection>,
         server: &Arc<Connections>,
-        progress: &dyn Progress,
+        progress: &dyn AttemptCallbacks,
     ) -> Result<Response<AnswerBody>, Cause> {
         let shared = &connection.shared;
         let mut in_flight = shared.liveness.begin();
@@ -193,7 +193,7 @@ impl GrpcRequest {
         let (writer, mut reader) = shared
             .open(block, !body.is_end_stream())
             .map_err(|failure| Cause::Grpc(Fact::Unsent, Status::unavailable(failure.to_string())))?;
-        queued.inspect(|queued| queued.set(Queued::Http2(Arc::<Shared>::clone(shared), reader.id)));
+        queued.inspect(|queued| queued.set(QueuedHandle::Http2(Arc::<Shared>::clone(shared), reader.id)));
         upload::start(writer, body, self.deadline, hold);
         let head = ResponseTimer::head(timer, reader.head()).await?;
         let (http_status, headers) = head.map_err(|error| match self.body.error() {
@@ -311,7 +311,7 @@ fn is_of_rest_request(headers: &HeaderMap, name: &HeaderName) -> bool {
 
 /// Applies the configured changes to the response headers: first the changes of the attempt's traffic split and then its route's, as Envoy
 /// does.
-pub(crate) fn change_response(progress: &dyn Progress, headers: &mut HeaderMap) {
+pub(crate) fn change_response(progress: &dyn AttemptCallbacks, headers: &mut HeaderMap) {
     for changes in progress.split_headers().into_iter().chain(progress.route().map(|route| &route.headers)) {
         changes.response.apply(headers);
         fields::remove_malformed_details(headers);

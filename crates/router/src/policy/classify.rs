@@ -6,7 +6,7 @@ use std::time::Duration;
 use proconsul_types::{Advice, Operation, WireText};
 use proconsul_yamux::OpenError;
 
-use super::{CallPlan, Caller};
+use super::{CallPlan, CallerKind};
 use crate::{
     Backoff, Code, NoRoute, Persistence,
     cause::{Cause, Fact, Pushback, texts::is_denial},
@@ -166,7 +166,7 @@ impl CallPlan<'_> {
         // against the server's health and towards the call's limit of rejections.
         let is_refusal = fact == Fact::Refused && remedy != Remedy::FindLeader || is_rejection;
         let is_paced = is_refusal || caller.is_consuls() && cause.is_lost_elsewhere();
-        let has_consuls_pauses = is_paced && caller.is_consuls() && caller != Caller::Follower;
+        let has_consuls_pauses = is_paced && caller.is_consuls() && caller != CallerKind::Follower;
         Classification {
             fact,
             remedy,
@@ -182,7 +182,7 @@ impl CallPlan<'_> {
             has_closed: fact == Fact::Lost || cause.is_lost_elsewhere(),
             may_be_lost: fact == Fact::Lost || cause.is_of_possible_proxy(),
             is_paced,
-            pushback: Pushback::of(cause).filter(|it| caller == Caller::Service || *it != Pushback::DoNotRetry),
+            pushback: Pushback::of(cause).filter(|it| caller == CallerKind::Service || *it != Pushback::DoNotRetry),
             hold: self.hold_after(cause),
             holds_query: self.holds_query_after(cause),
             counts_first_attempt: !self.waits && caller.counts_first_attempt(cause),
@@ -190,7 +190,7 @@ impl CallPlan<'_> {
                 true => Backoff { first: self.hold / FIRST_PAUSE_DIVISOR, most: self.hold },
                 false => self.backoff,
             },
-            shortens_last_pause: !(caller.is_program() || caller == Caller::Server) || cause.is_not_connected(),
+            shortens_last_pause: !(caller.is_program() || caller == CallerKind::Server) || cause.is_not_connected(),
         }
     }
 
@@ -213,11 +213,11 @@ impl CallPlan<'_> {
         // `self.hold`, which is shortened below for an agent's other writes.
         let counts_as_read = self.is_repeatable() || self.persistence != Persistence::Hold;
         match self.policy.caller {
-            Caller::Agent if !is_query && cause.has_lost_leader() => Duration::ZERO,
-            Caller::Agent if !is_query && cause.is_closed() && !counts_as_read => self.hold.min(CLOSED_WRITE_HOLD),
+            CallerKind::Agent if !is_query && cause.has_lost_leader() => Duration::ZERO,
+            CallerKind::Agent if !is_query && cause.is_closed() && !counts_as_read => self.hold.min(CLOSED_WRITE_HOLD),
             // Consul retries for `rpc_hold_timeout` (`self.hold`), but checks that limit before each backoff and not after it, so its last
             // attempt comes somewhat later. With 1.5 times the limit, a call here outlasts Consul's retries in two cases out of three.
-            Caller::Agent | Caller::Follower => self.hold.saturating_add(self.hold / 2),
+            CallerKind::Agent | CallerKind::Follower => self.hold.saturating_add(self.hold / 2),
             _ => self.hold,
         }
     }
@@ -225,13 +225,13 @@ impl CallPlan<'_> {
     fn holds_query_after(&self, cause: &Cause) -> bool {
         // Consul does not keep retrying a blocking query after a dial that was refused or has timed out.
         let is_unreachable = matches!(cause, Cause::Dial(_)) && !cause.is_closed();
-        self.waits && matches!(self.policy.caller, Caller::Agent | Caller::Follower) && !is_unreachable
+        self.waits && matches!(self.policy.caller, CallerKind::Agent | CallerKind::Follower) && !is_unreachable
     }
 }
 
 /// How each kind of client interprets a failed attempt: whether the call may have run, how to retry it, and what it says about the server.
 /// `failures.md`, beside this file, tabulates the results.
-impl Caller {
+impl CallerKind {
     /// Returns whether the call may have run, taking Consul's error texts into account.
     ///
     /// Some texts, such as `No cluster leader`, prove that the call was not applied. It is not enough that an error merely contains such a
@@ -258,7 +258,7 @@ impl Caller {
 
     fn remedy(self, cause: &Cause) -> Remedy {
         // Work out how a read would be retried, even if the call is a write. Whether it is safe to retry a write is checked separately,
-        // from `Caller::fact`, which says whether the call may have run.
+        // from `CallerKind::fact`, which says whether the call may have run.
         let advice = || Remedy::from(cause.advice(Operation::Read));
         let by_transport = || match cause.fact() {
             // A server that rejects a call is running, so there is no outage that a backoff could wait out.

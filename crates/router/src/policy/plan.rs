@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::{
-    Affinity, CallKind, Caller, Commit, Dialling, Evidence, Failover, Policy, Retries, Throttling, WaitForReady,
+    Affinity, CallKind, CallerKind, Commit, Dialling, Evidence, Failover, Policy, Retries, Throttling, WaitForReady,
     query::Query,
 };
 use crate::{
@@ -75,7 +75,7 @@ impl<'p> CallPlan<'p> {
         route_timeout: Option<Duration>,
     ) -> Self {
         let (caller, waits, retry) = (policy.caller, request.waits, request.options.retry);
-        let is_service = caller == Caller::Service;
+        let is_service = caller == CallerKind::Service;
         // gRPC's retry limits (gRFC A6) apply to calls to a user's service, except long polls (`waits`), which must survive any number of
         // failures.
         let follows_a6 = is_service && !waits;
@@ -123,7 +123,7 @@ impl<'p> CallPlan<'p> {
                 _ if follows_a6 => Throttling::FailedRetries,
                 // Consul's agent has no retry budget. If retries of rate-limited calls were charged to this router's budget, they could
                 // exhaust it and fail although the server has capacity again.
-                Caller::Agent => Throttling::ExceptRefusals,
+                CallerKind::Agent => Throttling::ExceptRefusals,
                 _ => Throttling::AllRetries,
             },
             wait_for_ready,
@@ -214,7 +214,7 @@ fn time_limits(request: &RpcRequest<'_>, route_timeout: Option<Duration>) -> (Op
     }
 }
 
-impl Caller {
+impl CallerKind {
     fn kind_of(self, request: &RpcRequest<'_>) -> CallKind {
         match (request.is_repeatable, request.waits) {
             _ if request.purpose == Purpose::Probe => CallKind::Probe,

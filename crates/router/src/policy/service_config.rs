@@ -8,7 +8,7 @@ use std::time::Duration;
 use proconsul_types::WireText;
 use tonic::Code;
 
-use super::{Caller, Policy, Remedy};
+use super::{CallerKind, Policy, Remedy};
 use crate::{
     Backoff, NoRoute,
     cause::{Cause, Fact, Pushback, texts::is_transient},
@@ -83,9 +83,9 @@ impl Policy {
     pub(crate) fn grpc_method(self, path: &str, is_declared: bool) -> GrpcMethod {
         let is_consuls = self.caller.is_consuls();
         let (caller, is_repeatable) = match self.caller {
-            Caller::Channel(config) => {
+            CallerKind::Channel(config) => {
                 let is_listed = REPEATABLE.contains(&path);
-                (Caller::Channel(ServiceConfig { is_listed, is_declared, ..config }), is_declared || is_listed)
+                (CallerKind::Channel(ServiceConfig { is_listed, is_declared, ..config }), is_declared || is_listed)
             }
             caller => (caller, is_declared || is_consuls && only_reads(path)),
         };
@@ -102,7 +102,7 @@ impl Policy {
     /// Returns true if this caller may forward gRPC calls for other clients. The trace headers of such a call are replaced with this hop's
     /// headers.
     pub(crate) fn forwards_grpc_calls(self) -> bool {
-        self.caller != Caller::Service
+        self.caller != CallerKind::Service
     }
 
     /// Returns the timeout for connecting ahead of any call, as `GrpcChannel::connect` does. It is `usual`, except that a channel to a
@@ -116,7 +116,7 @@ impl Policy {
     pub(crate) fn text_without_server(self, reason: NoRoute) -> Option<WireText> {
         self.caller
             .is_consuls()
-            .then(|| if self.caller == Caller::Agent { WireText::NO_SERVERS } else { reason.text() })
+            .then(|| if self.caller == CallerKind::Agent { WireText::NO_SERVERS } else { reason.text() })
     }
 }
 
@@ -124,13 +124,13 @@ impl ServiceConfig {
     /// Returns the router `Policy` for a gRPC channel to a single server. `retries` turns on the retries of Consul's gRPC service config.
     pub(crate) fn of_channel(retries: bool) -> Policy {
         let config = Self { retries, is_listed: false, is_declared: false, skips_lasting_errors: false };
-        Policy::of(Caller::Channel(config))
+        Policy::of(CallerKind::Channel(config))
     }
 
     /// Returns the rules for a call of an agent's own HTTP API.
     pub(crate) fn method_of_agent(path: &str) -> GrpcMethod {
         let config = Self { retries: true, is_listed: false, is_declared: false, skips_lasting_errors: true };
-        Policy::of(Caller::Channel(config)).grpc_method(path, false)
+        Policy::of(CallerKind::Channel(config)).grpc_method(path, false)
     }
 
     pub(super) fn remedy(self, cause: &Cause) -> Remedy {

@@ -3,7 +3,7 @@ use bytes::Bytes;
 use proconsul_netrpc::internal::{SentRequest, StreamLease};
 use proconsul_yamux::internal::ExchangeExt as _;
 
-use super::{Queued, RpcSession, SessionRequest};
+use super::{QueuedHandle, RpcSession, SessionRequest};
 use crate::{
     Cause,
     cause::response::reply_of,
@@ -31,7 +31,7 @@ impl RpcSession {
         let (in_flight, mut stream) = (Some(InFlight::begin(&**self.liveness())), self.idle.lease());
         let client = stream.client(&self.control, self.token.as_ref());
         if let Some(queued) = request.queued {
-            queued.set(Queued::NetRpc(client.get_mut().next_request()));
+            queued.set(QueuedHandle::NetRpc(client.get_mut().next_request()));
         }
         let is_forwarded = matches!(request.content, Content::Forwarded(_));
         Ok(PendingCall { session: self, request: parts.submit(client, |io| io)?, stream, in_flight, is_forwarded })

@@ -10,7 +10,7 @@ use crate::{Cause, liveness::Liveness};
 ///
 /// If a callback returns an error, the attempt ends before anything is sent. The default implementations suit a caller that has only one
 /// server.
-pub(crate) trait Progress: Sync {
+pub(crate) trait AttemptCallbacks: Sync {
     /// Called before the attempt starts a dial, which an error prevents. It must not lock the directory.
     fn may_dial(&self) -> Result<(), Cause> {
         Ok(())
@@ -74,4 +74,4 @@ pub(crate) trait Progress: Sync {
 }
 
 /// No-op callbacks, for a background dial that is not part of any call and so has nobody to report its progress to.
-impl Progress for () {}
+impl AttemptCallbacks for () {}

@@ -8,16 +8,16 @@ use proconsul_yamux::internal::RequestHandle;
 ///
 /// That is not possible while the cell is empty. A custom transport never fills it.
 #[derive(Default)]
-pub(crate) struct QueuedRequest(OnceLock<Queued>);
+pub(crate) struct QueuedRequest(OnceLock<QueuedHandle>);
 
-pub(crate) enum Queued {
+pub(crate) enum QueuedHandle {
     NetRpc(RequestHandle),
     /// The connection, and the identifier of the stream.
     #[cfg(feature = "grpc")]
     Http2(std::sync::Arc<dyn StreamQueue>, u32),
 }
 
-/// An HTTP/2 connection, in which a stream's request may still be queued. The methods correspond to the methods of [`Queued`].
+/// An HTTP/2 connection, in which a stream's request may still be queued. The methods correspond to the methods of [`QueuedHandle`].
 #[cfg(feature = "grpc")]
 pub(crate) trait StreamQueue: Send + Sync {
     fn is_unsent(&self, stream: u32) -> bool;
@@ -25,11 +25,11 @@ pub(crate) trait StreamQueue: Send + Sync {
 }
 
 impl QueuedRequest {
-    pub(crate) fn set(&self, queued: Queued) {
+    pub(crate) fn set(&self, queued: QueuedHandle) {
         self.0.get_or_init(|| queued);
     }
 
-    pub(crate) fn get(&self) -> Option<&Queued> {
+    pub(crate) fn get(&self) -> Option<&QueuedHandle> {
         self.0.get()
     }
 }
@@ -40,7 +40,7 @@ impl std::fmt::Debug for QueuedRequest {
     }
 }
 
-impl Queued {
+impl QueuedHandle {
     /// Returns true if no byte of the request has been sent yet.
     pub(crate) fn is_unsent(&self) -> bool {
         match self {

@@ -12,7 +12,7 @@ use proconsul_netrpc::Client;
 use proconsul_yamux::{Stream, internal::ExchangeExt as _};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::{Queued, SessionRequest, table::Pooled};
+use super::{QueuedHandle, SessionRequest, table::Pooled};
 use crate::{Cause, cause::response::reply_of, liveness::InFlight};
 
 /// The yamux stream of one streaming call. Dropping it cancels the call.
@@ -35,7 +35,7 @@ impl RpcStream {
         let unsupported = || Cause::Stream(Arc::new(io::ErrorKind::Unsupported.into()));
         let session = pooled.session.as_rpc_session().ok_or_else(unsupported)?;
         let (in_flight, stream) = (session.liveness().begin(), session.new_stream());
-        request.queued.inspect(|queued| queued.set(Queued::NetRpc(stream.next_request())));
+        request.queued.inspect(|queued| queued.set(QueuedHandle::NetRpc(stream.next_request())));
         let parts = session.parts(&request)?;
         let this = Self { stream, compact: session.compact_version(), _in_flight: in_flight, _session: pooled };
         let mut client = Client::new(this);

@@ -21,7 +21,7 @@ use crate::{
     directory::Protocol,
     liveness::{Liveness, SILENCE, Standing, now},
     policy::{CallKind, CallPlan, Classification, Dialling, Evidence},
-    pool::{Progress, QueuedRequest},
+    pool::{AttemptCallbacks, QueuedRequest},
 };
 
 /// An attempt in flight. If it is dropped before it ends, the directory is told that the caller has cancelled it.
@@ -224,7 +224,7 @@ impl<'c> Attempt<'c> {
     }
 }
 
-impl Progress for Attempt<'_> {
+impl AttemptCallbacks for Attempt<'_> {
     fn may_dial(&self) -> Result<(), Cause> {
         if !self.shares_connection() && self.dial_pause().is_none_or(|pause| pause.until <= now()) {
             return Ok(());

@@ -6,7 +6,7 @@ use std::{future::poll_fn, pin::pin, sync::Arc, time::Duration};
 
 use super::{
     Router,
-    dials::{CONNECTION_ATTEMPT_DELAY, Connector, Pace},
+    dials::{CONNECTION_ATTEMPT_DELAY, Connector, DialPacing},
     ext::RouterExt,
 };
 use crate::{
@@ -49,7 +49,7 @@ impl Router {
         router.activity.note();
         let deadline = now().checked_add(limit);
         // Dial only one server at first: one connection is enough, and no call is waiting for it.
-        let pace = Pace { at_first: 1, limit, patience: router.dial_patience(None) };
+        let pace = DialPacing { at_first: 1, limit, patience: router.dial_patience(None) };
         let mut _race = None;
         loop {
             let changed = router.servers_changed.notified();

@@ -99,7 +99,7 @@ impl Connector {
         let begun = router.directory.lock().begin_dial(datacenter, id, self.protocol, now());
         let Some((server, closed)) = begun else { return };
         router.connectors[self.protocol as usize].get_or_init(|| self.clone());
-        let mut dial = Dial { router: Weak::clone(&self.router), server, id, protocol: self.protocol };
+        let mut dial = DialGuard { router: Weak::clone(&self.router), server, id, protocol: self.protocol };
         if race.is_some() && closed >= race {
             return dial.end(Err(CLOSED_AT_ONCE));
         }
@@ -122,7 +122,7 @@ impl Connector {
 }
 
 /// A dial in progress. If it is dropped before it ends, for example because its runtime shuts down, it is recorded as failed.
-struct Dial {
+struct DialGuard {
     /// The router to which the dial's result is reported. `end` takes it and leaves an empty `Weak`, so the second call of `end`, from
     /// `Drop`, finds no router and reports nothing.
     router: Weak<Inner>,
@@ -131,7 +131,7 @@ struct Dial {
     protocol: Protocol,
 }
 
-impl Dial {
+impl DialGuard {
     fn overdue(&self) {
         if let Some(router) = self.router.upgrade() {
             router.suspect_server(&self.server, self.id);
@@ -172,7 +172,7 @@ impl Dial {
     }
 }
 
-impl Drop for Dial {
+impl Drop for DialGuard {
     fn drop(&mut self) {
         self.end(Err(Cause::Closed));
     }
@@ -180,7 +180,7 @@ impl Drop for Dial {
 
 /// The timing of a [`Race`], which dials several servers with staggered starts.
 #[derive(Clone, Copy)]
-pub(super) struct Pace {
+pub(super) struct DialPacing {
     /// Number of servers that are dialled concurrently at the start, before further servers are dialled one by one.
     pub(super) at_first: usize,
     /// How long the call that needs a connection can wait. The dials to the servers are staggered so that the last server is dialled within
@@ -204,7 +204,7 @@ struct RaceDials {
     connector: Connector,
     datacenter: Box<str>,
     scope: DialScope,
-    pace: Pace,
+    pace: DialPacing,
     delay: Duration,
     began: Instant,
     first_dial: DialNumber,
@@ -220,7 +220,7 @@ impl Inner {
         datacenter: &str,
         scope: DialScope,
         first: Option<ServerId>,
-        pace: Pace,
+        pace: DialPacing,
     ) -> Arc<Race> {
         let mut races = self.races.lock();
         races.retain(|race| race.strong_count() > 0);
@@ -294,7 +294,7 @@ impl Inner {
     }
 }
 
-impl Pace {
+impl DialPacing {
     /// Number of servers that are dialled at once for a call.
     const FIRST_DIALS: usize = 8;
 

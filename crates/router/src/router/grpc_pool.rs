@@ -11,7 +11,7 @@ use crate::{
         settings::Http2Settings,
     },
     liveness::Standing,
-    pool::{CONNECT_TIMEOUT, Progress},
+    pool::{AttemptCallbacks, CONNECT_TIMEOUT},
 };
 
 /// A request without a method, which only establishes a connection.
@@ -62,7 +62,7 @@ impl GrpcPool {
     /// Returns the exchange that probes a server over gRPC, or `None` if the server has never been called by gRPC. `not_serving` lists the
     /// services whose `NOT_SERVING` reports the probe checks again.
     pub(crate) fn probe(&self, server: &Peer, not_serving: Vec<Box<str>>) -> Option<impl Exchange + use<>> {
-        Some(Probe { connections: self.0.lock().get(server).cloned()?, not_serving })
+        Some(HealthProbe { connections: self.0.lock().get(server).cloned()?, not_serving })
     }
 
     /// Returns the connections to a server.
@@ -110,12 +110,12 @@ impl GrpcPool {
 ///
 /// Without this, such a report could stay forever. A health watch ends with its connection, and a server that is not serving gets no call
 /// that would start a new watch.
-struct Probe {
+struct HealthProbe {
     connections: Arc<Connections>,
     not_serving: Vec<Box<str>>,
 }
 
-impl Exchange for Probe {
+impl Exchange for HealthProbe {
     type Output = ();
 
     async fn run(&self, attempt: &Attempt<'_>) -> Result<(), Cause> {

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     RpcSession,
     cause::Cause,
-    directory::{Finished, Pick, StatusOrigin},
+    directory::{FinishedAttempt, Pick, StatusOrigin},
     liveness::now,
     policy::Evidence,
     pool::Pooled,
@@ -129,7 +129,7 @@ impl OpenCall {
         }
     }
 
-    /// Reports the final status to outlier detection, the span and the metrics. Only the first report counts. See [`Finished`] for
+    /// Reports the final status to outlier detection, the span and the metrics. Only the first report counts. See [`FinishedAttempt`] for
     /// `latency` and `origin`.
     pub(crate) fn report(&mut self, code: Code, message: &str, latency: Option<Duration>, origin: StatusOrigin) {
         let Some(router) = self.router.take() else { return };
@@ -140,7 +140,7 @@ impl OpenCall {
             && (code == Code::Ok || !self.is_server_stopping)
             && let Some(router) = router.upgrade()
         {
-            router.judge(&self.pick, Finished { status, latency, origin }, now);
+            router.judge(&self.pick, FinishedAttempt { status, latency, origin }, now);
         }
         self.span.finish(code);
         if let Some(reporter) = &self.reporter {

@@ -45,17 +45,17 @@ pub async fn open_stream(
     deadline: Option<Instant>,
 ) -> Result<Box<OpenedStream>, SendError> {
     let router = &router.0;
-    let exchange = OpenStream { router, method, deadline };
+    let exchange = StreamExchange { router, method, deadline };
     RoutedCall::new(router, &router.policy, request, Some(&router.sessions)).run(&exchange).await
 }
 
-struct OpenStream<'a> {
+struct StreamExchange<'a> {
     router: &'a Arc<Inner>,
     method: &'static str,
     deadline: Option<Instant>,
 }
 
-impl Exchange for OpenStream<'_> {
+impl Exchange for StreamExchange<'_> {
     type Output = Box<OpenedStream>;
 
     fn span(&self, attempt: &Attempt<'_>) -> Span {

@@ -7,7 +7,7 @@ use std::{
 use super::{Attempt, attempt::Stage, write_order::WriteOrder};
 use crate::{
     AttemptOutcome, BreakerChange, Cause, Code, FinalStatus, Peer, ServerId,
-    directory::{Finished, Protocol, ServerList, StatusOrigin},
+    directory::{FinishedAttempt, Protocol, ServerList, StatusOrigin},
     liveness::{Standing, now},
     policy::{CallKind, Classification, Dialling, Evidence, Remedy, Retries, ServerEffect, WaitForReady},
 };
@@ -41,7 +41,7 @@ impl Attempt<'_> {
             self.blame(&refusing, list, now);
             if is_judged_now {
                 let finished =
-                    Finished { status, latency: (!plan.waits).then_some(latency), origin: StatusOrigin::Other };
+                    FinishedAttempt { status, latency: (!plan.waits).then_some(latency), origin: StatusOrigin::Other };
                 fault_change = list.count_finished(&self.pick, finished, is_fault, false, now);
             }
         }
@@ -64,7 +64,7 @@ impl Attempt<'_> {
         let outcome = self.outcome_of(cause, class.server, latency);
         let breaker_change = self.record_outcome(cause, class, outcome, now);
         let is_answer = self.is_judged(cause, outcome) && {
-            let finished = Finished { status, latency: None, origin: self.origin_of(cause, class) };
+            let finished = FinishedAttempt { status, latency: None, origin: self.origin_of(cause, class) };
             let is_fault = router.judge(&self.pick, finished, now);
             if is_fault && class.fact.is_response() {
                 self.move_watch();

@@ -16,7 +16,7 @@ use crate::{
     liveness::{SILENCE, Standing},
     picker::Fitness,
     policy::Dialling,
-    pool::Queued,
+    pool::QueuedHandle,
 };
 
 impl Attempt<'_> {
@@ -78,7 +78,7 @@ impl Attempt<'_> {
 
     /// Removes the request from its connection's queue if no byte of it has been sent. Returns true if it was removed.
     fn withdraw(&self, exchange: &impl Exchange) -> bool {
-        let is_withdrawn = self.queued.get().is_some_and(Queued::withdraw);
+        let is_withdrawn = self.queued.get().is_some_and(QueuedHandle::withdraw);
         if is_withdrawn {
             *self.stage.lock() = Stage::Starting;
             exchange.withdrawn();

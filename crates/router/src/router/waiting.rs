@@ -7,11 +7,11 @@ use tokio::sync::futures::OwnedNotified;
 use super::{
     RoutedCall,
     call::NotPicked,
-    dials::{CLOSED_AT_ONCE, Connector, Pace},
+    dials::{CLOSED_AT_ONCE, Connector, DialPacing},
 };
 use crate::{
     Cause, Pick,
-    attempts::{End, FailedAttempt},
+    attempts::{FailedAttempt, GiveUpReason},
     directory::Unready,
     liveness::{now, sleep_until},
 };
@@ -50,7 +50,7 @@ impl RoutedCall<'_> {
         let limit = limits.into_iter().flatten().min();
         let deadline = limit.map(|(deadline, _)| deadline);
         let time_left = deadline.map(|deadline| deadline.saturating_duration_since(began));
-        let pace = Pace::of_call(time_left, router.dial_patience(plan.send_within));
+        let pace = DialPacing::of_call(time_left, router.dial_patience(plan.send_within));
         let mut _race = None;
         loop {
             if driver.is_hedge_needless() {
@@ -83,7 +83,7 @@ impl RoutedCall<'_> {
                     return Err(failure);
                 }
                 if self.is_final_in_split(&failure.cause) {
-                    return Err(failure.ending(End::Down));
+                    return Err(failure.ending(GiveUpReason::Down));
                 }
                 hold_ends = driver.hold(failure, now)?;
             }

@@ -15,7 +15,7 @@ use tokio_rustls::rustls::{
     pki_types::{ServerName, UnixTime},
 };
 
-use super::{Certificates, ConfigPerServer, Recheck, RequiredName, Source};
+use super::{Certificates, ConfigPerServer, Recheck, RequiredName, TrustSource};
 use crate::{BoxError, BuildError};
 
 const DEFAULT_DATACENTER: &str = "dc1";
@@ -67,14 +67,14 @@ impl Certificates {
     /// Loads the certificates for a server that offers the ALPN protocols `alpn`.
     pub(crate) fn for_server(self, alpn: Vec<&'static str>) -> Result<ServerTls, BuildError> {
         let configs = match &self.source {
-            Source::RustlsServer(config) => self.fixed(&servable((**config).clone()))?,
-            Source::NoCas if self.has_optional_clients => {
+            TrustSource::RustlsServer(config) => self.fixed(&servable((**config).clone()))?,
+            TrustSource::NoCas if self.has_optional_clients => {
                 return Err(unusable(
                     "client certificates cannot be verified without a CA: use `from_files` or `from_pem`",
                 ));
             }
-            Source::GivenCas | Source::NoCas if self.has_identity() => {
-                let port = Policy { verify_incoming: matches!(self.source, Source::GivenCas), ..self.policy() };
+            TrustSource::GivenCas | TrustSource::NoCas if self.has_identity() => {
+                let port = Policy { verify_incoming: matches!(self.source, TrustSource::GivenCas), ..self.policy() };
                 let verify_incoming = port.verify_incoming && !self.has_anonymous_external_clients;
                 let grpc = Policy { verify_incoming, ..self.policy() };
                 self.read(Settings { internal_rpc: port, grpc, alpn: alpn.clone(), ..Settings::default() })?
@@ -86,7 +86,7 @@ impl Certificates {
             }
         };
         let peer_name = match &self.server_name {
-            _ if matches!(self.source, Source::NoCas) => None,
+            _ if matches!(self.source, TrustSource::NoCas) => None,
             RequiredName::Default => parse_name(DEFAULT_SERVER_NAME).ok(),
             RequiredName::Given(name) => parse_name(name).ok(),
             RequiredName::Host => None,
@@ -99,23 +99,23 @@ impl Certificates {
         if let RequiredName::Given(name) = &self.server_name {
             parse_name(name).map_err(unusable)?;
         }
-        if matches!(self.source, Source::SystemRoots) {
+        if matches!(self.source, TrustSource::SystemRoots) {
             rustls_native_certs::load_native_certs().certs.iter().for_each(|root| self.in_memory.add_ca(root));
             if self.in_memory.cas.is_empty() {
                 return Err(unusable("this machine has no root certificates: install them, or use `ca_file`"));
             }
         }
         let configs = match &self.source {
-            Source::RustlsClient(config) => {
+            TrustSource::RustlsClient(config) => {
                 let config = Arc::clone(config);
                 self.fixed(&ConfigPerServer(Arc::new(move |_, _| (*config).clone())))?
             }
-            Source::RustlsClientPerServer(configs) => self.fixed(configs)?,
-            Source::GivenCas | Source::SystemRoots => {
+            TrustSource::RustlsClientPerServer(configs) => self.fixed(configs)?,
+            TrustSource::GivenCas | TrustSource::SystemRoots => {
                 let internal_rpc = Policy { verify_server_hostname: true, ..self.policy() };
                 self.read(Settings { internal_rpc, ..Settings::default() })?
             }
-            Source::NoCas | Source::RustlsServer(_) => {
+            TrustSource::NoCas | TrustSource::RustlsServer(_) => {
                 return Err(unusable(
                     "they are a server's: give a client `from_files`, `ca_file`, `system_roots` or `rustls_client`",
                 ));
@@ -133,7 +133,7 @@ impl Certificates {
     }
 
     fn read<C>(&self, settings: Settings) -> Result<Configs<C>, BuildError> {
-        if matches!(self.source, Source::GivenCas)
+        if matches!(self.source, TrustSource::GivenCas)
             && self.in_memory.cas.iter().any(|pem| !pem.contains("CERTIFICATE-----"))
         {
             return Err(unusable(

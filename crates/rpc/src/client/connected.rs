@@ -14,7 +14,7 @@ use super::{Client, dial::is_wrong_certificate};
 ///
 /// `Debug` prints the same message as `Display`, so the error is readable when `main` returns it.
 pub struct ConnectError {
-    protocol: Protocol,
+    protocol: RpcSystem,
     timeout: Duration,
     servers: Unconnected,
     /// The error of the DNS lookup that has left the client without any server, if that is the cause.
@@ -26,7 +26,7 @@ pub struct ConnectError {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Protocol {
+enum RpcSystem {
     NetRpc,
     #[cfg(feature = "grpc")]
     Grpc,
@@ -57,7 +57,7 @@ impl Client {
     /// Fails if there is no connection after `timeout`.
     pub async fn wait_for_connection(&self, timeout: Duration) -> Result<(), ConnectError> {
         let connected = wait_for_session(&self.0.servers.router, timeout).await;
-        connected.map_err(|servers| ConnectError::new(self, Protocol::NetRpc, timeout, servers))
+        connected.map_err(|servers| ConnectError::new(self, RpcSystem::NetRpc, timeout, servers))
     }
 }
 
@@ -82,12 +82,12 @@ impl super::Channel {
     /// Fails if there is no connection after `timeout`.
     pub async fn wait_for_connection(&self, timeout: Duration) -> Result<(), ConnectError> {
         let connected = self.client.0.servers.grpc.wait_for_connection(timeout).await;
-        connected.map_err(|servers| ConnectError::new(&self.client, Protocol::Grpc, timeout, servers))
+        connected.map_err(|servers| ConnectError::new(&self.client, RpcSystem::Grpc, timeout, servers))
     }
 }
 
 impl ConnectError {
-    fn new(client: &Client, protocol: Protocol, timeout: Duration, servers: Unconnected) -> Self {
+    fn new(client: &Client, protocol: RpcSystem, timeout: Duration, servers: Unconnected) -> Self {
         Self {
             #[cfg(feature = "http-proxy")]
             proxy: (servers.iter().filter(|(_, cause)| is_silent(cause.as_ref())))
@@ -114,7 +114,7 @@ impl ConnectError {
 
 impl fmt::Display for ConnectError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let protocol = if self.protocol == Protocol::NetRpc { "net/rpc" } else { "gRPC" };
+        let protocol = if self.protocol == RpcSystem::NetRpc { "net/rpc" } else { "gRPC" };
         write!(f, "no {protocol} connection within {:?}:", self.timeout)?;
         if let Some(why) = &self.why_empty {
             return write!(f, " {why}");
@@ -143,7 +143,7 @@ impl fmt::Display for ConnectError {
             )?;
         }
         let may_be_grpc = self.servers.iter().any(|(_, cause)| may_be_another_protocol(cause.as_ref()));
-        if cfg!(feature = "grpc") && self.protocol == Protocol::NetRpc && may_be_grpc {
+        if cfg!(feature = "grpc") && self.protocol == RpcSystem::NetRpc && may_be_grpc {
             f.write_str("\nIf the servers speak only gRPC, call `wait_for_connection` on `client.channel()`.")?;
         }
         Ok(())

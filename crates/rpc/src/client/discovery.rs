@@ -44,10 +44,10 @@ pub(super) struct Discovery {
     /// name.
     looks_up: Vec<bool>,
     resolve: Resolve,
-    found: Mutex<Found>,
+    found: Mutex<DiscoveryResults>,
 }
 
-struct Found {
+struct DiscoveryResults {
     /// The addresses of each configured name, in the order of `names`, followed by one entry with the addresses of the in-memory servers.
     by_source: Vec<Vec<SocketAddr>>,
     /// The latest list of server addresses, grouped into weighted traffic splits, from the stream that the user has supplied for service
@@ -65,7 +65,7 @@ impl Discovery {
         Self {
             looks_up: names.iter().map(|name| looks_up(name)).collect(),
             resolve: ask_system,
-            found: Mutex::new(Found { by_source: vec![Vec::new(); names.len() + 1], splits: Vec::new() }),
+            found: Mutex::new(DiscoveryResults { by_source: vec![Vec::new(); names.len() + 1], splits: Vec::new() }),
             router,
             datacenter,
             names,
@@ -163,7 +163,7 @@ impl Discovery {
     /// their health state and their connections.
     ///
     /// Servers from configured names, and in-memory servers, join the first priority of the first split, with the weight 1.
-    fn update(&self, change: impl FnOnce(&mut Found)) {
+    fn update(&self, change: impl FnOnce(&mut DiscoveryResults)) {
         let mut found = self.found.lock();
         change(&mut found);
         let server = |name: String, address| {

@@ -70,7 +70,7 @@ impl NotRunPasses {
 /// typed error.
 ///
 /// It is handed to the caller outside the layers. If a layer retries the call, only the last attempt's result is kept.
-pub(super) enum HeldBack {
+pub(super) enum DeferredResult {
     Stream(Box<OpenedStream>),
     /// The options of a long poll for a watched value, which has not been sent yet.
     ///
@@ -84,7 +84,7 @@ pub(super) enum HeldBack {
 }
 
 pub(super) enum Request {
-    NetRpc(Head, Body, Arc<Mutex<Option<HeldBack>>>),
+    NetRpc(Head, Body, Arc<Mutex<Option<DeferredResult>>>),
     #[cfg(feature = "grpc")]
     Grpc(Box<http::Request<tonic::body::Body>>),
 }
@@ -193,13 +193,13 @@ impl Outgoing {
         let result = call.pass(layers, servers, limit).await.map_err(|stopped| Self::judge(stopped, &not_run));
         let held_back = held_back.lock().take();
         match (result, held_back) {
-            (Ok(_), Some(HeldBack::Stream(opened))) => Ok(Returned::Stream(opened)),
-            (Ok(_), Some(HeldBack::Query(options))) => {
+            (Ok(_), Some(DeferredResult::Stream(opened))) => Ok(Returned::Stream(opened)),
+            (Ok(_), Some(DeferredResult::Query(options))) => {
                 Box::pin(servers.call(&head, &*body, &options, &mut CallLimits::default())).await
             }
             (Ok(Response(Reply::NetRpc(reply))), _) => Ok(Returned::Reply(reply)),
             (Ok(_), _) => Err(Failure::unknown(FOREIGN_RESPONSE)),
-            (Err(CallError::Failed(text)), Some(HeldBack::TypedError(own, value))) if text == own => {
+            (Err(CallError::Failed(text)), Some(DeferredResult::TypedError(own, value))) if text == own => {
                 Err(Failure { error: CallError::Failed(text), value: Some(value) })
             }
             (Err(error), _) => Err(error.into()),
@@ -253,16 +253,16 @@ async fn send_netrpc(
     head: Head,
     body: Body,
     options: CallOptions,
-    held_back: &Mutex<Option<HeldBack>>,
+    held_back: &Mutex<Option<DeferredResult>>,
 ) -> Result<Bytes, CallError> {
     let (result, left) = if head.query == Some(QueryKind::Waiting) {
-        (Ok(Bytes::new()), Some(HeldBack::Query(options)))
+        (Ok(Bytes::new()), Some(DeferredResult::Query(options)))
     } else {
         match servers.call(&head, &*body, &options, &mut { options.limits }).await {
             Ok(Returned::Reply(reply)) => (Ok(reply), None),
-            Ok(Returned::Stream(opened)) => (Ok(Bytes::new()), Some(HeldBack::Stream(opened))),
+            Ok(Returned::Stream(opened)) => (Ok(Bytes::new()), Some(DeferredResult::Stream(opened))),
             Err(Failure { error: CallError::Failed(text), value: Some(value) }) => {
-                (Err(CallError::Failed(text.clone())), Some(HeldBack::TypedError(text, value)))
+                (Err(CallError::Failed(text.clone())), Some(DeferredResult::TypedError(text, value)))
             }
             Err(Failure { error, .. }) => (Err(error), None),
         }

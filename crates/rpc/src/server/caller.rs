@@ -20,12 +20,12 @@ pub(crate) struct ConnectionFacts {
     guard: Option<Arc<ConnectionGuard>>,
     /// The peer's address or Unix credentials, if the registry entry does not provide them. Boxed to keep idle connections small, because
     /// most connections have none.
-    origin: Option<Box<Origin>>,
+    origin: Option<Box<PeerOrigin>>,
 }
 
 /// Information about a peer that the server's table of accepted connections lacks: the address of a connection that did not come from a
 /// listener, and the credentials of a Unix socket's peer.
-pub(super) struct Origin {
+pub(super) struct PeerOrigin {
     pub(super) address: Option<SocketAddr>,
     pub(super) unix_peer: Option<UnixPeer>,
 }
@@ -58,7 +58,7 @@ impl Caller {
         entry: Option<Arc<Entry>>,
         stop: watch::Receiver<Stop>,
         guard: Option<Arc<ConnectionGuard>>,
-        origin: Option<Origin>,
+        origin: Option<PeerOrigin>,
     ) -> Self {
         Self(Some(Arc::new(ConnectionFacts { entry, stop, guard, origin: origin.map(Box::new) })))
     }
@@ -98,7 +98,7 @@ impl Caller {
         }
     }
 
-    fn origin(&self) -> Option<&Origin> {
+    fn origin(&self) -> Option<&PeerOrigin> {
         self.0.as_ref()?.origin.as_deref()
     }
 

@@ -26,7 +26,7 @@ use tokio::{
 
 use super::{
     Caller, Port, Server,
-    caller::{Origin, UnixPeer},
+    caller::{PeerOrigin, UnixPeer},
     listener::NO_ADDRESS,
 };
 use crate::Limits;
@@ -89,7 +89,7 @@ impl Server {
         set_tcp_options(&connection);
         let tcp = <dyn Any>::downcast_ref::<TcpStream>(&connection);
         let address = tcp.and_then(|tcp| tcp.peer_addr().ok()).unwrap_or(NO_ADDRESS);
-        let origin = Origin { address: Some(address), unix_peer: UnixPeer::of(&connection) };
+        let origin = PeerOrigin { address: Some(address), unix_peer: UnixPeer::of(&connection) };
         let serving = Arc::clone(&self.port).serve_given(Transport::other(connection, ()), origin);
         let (ended, end) = oneshot::channel();
         self.port.spawn(async move {
@@ -103,7 +103,7 @@ impl Server {
 }
 
 impl Port {
-    async fn serve_given(self: Arc<Self>, mut io: Transport, origin: Origin) -> io::Result<()> {
+    async fn serve_given(self: Arc<Self>, mut io: Transport, origin: PeerOrigin) -> io::Result<()> {
         if self.requires_tls {
             let text =
                 "the server requires TLS: pass the connection to `Listener::incoming`, or use a server without TLS";

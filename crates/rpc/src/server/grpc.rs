@@ -35,11 +35,11 @@ use self::{
     health::{ListenerHealth, ListingHealth},
     http_facts::WithOrigin,
     plain_http::{AsHttp2, Preflights, PublicPaths},
-    routes::{HttpLayer, ResponseFuture, Routed},
+    routes::{HttpLayer, LayeredServices, ResponseFuture},
     services::ListenerServices,
 };
 use super::{
-    guard::{Protocol, guarded_if},
+    guard::{RequestKind, guarded_if},
     incoming::{Incoming, Invocation, Request, may_have_run},
 };
 use crate::{
@@ -176,9 +176,9 @@ impl Shared<'_> {
             entrance = Arc::new(Preflights { router, service_names: names_of(&named)?, services: entrance });
         }
 
-        let guarded = |handler| guarded_if(all.is_guarded, handler, Protocol::Grpc);
+        let guarded = |handler| guarded_if(all.is_guarded, handler, RequestKind::Grpc);
         let for_plain_http = |handler| {
-            let handler = guarded_if(all.is_guarded, handler, Protocol::PlainHttp);
+            let handler = guarded_if(all.is_guarded, handler, RequestKind::PlainHttp);
             Arc::new(WithOrigin(with_http_semantics(handler, all.http_service_name.clone()))) as Arc<dyn Handler>
         };
         // The built-in health service bypasses the layers, because load balancers' probes have no token. Reflection does pass through the
@@ -200,7 +200,7 @@ impl Shared<'_> {
     }
 
     fn behind_layers(&self, services: ListenerServices) -> Arc<dyn Handler> {
-        let routed = Routed { services: Arc::new(services), layers: self.http_layers.clone() };
+        let routed = LayeredServices { services: Arc::new(services), layers: self.http_layers.clone() };
         Arc::new(BehindLayers { handler: Arc::new(routed), layers: self.layers.clone() })
     }
 
@@ -246,7 +246,7 @@ fn context_of(request: &mut http::Request<Body>) -> Context {
 }
 
 struct BehindLayers {
-    handler: Arc<Routed>,
+    handler: Arc<LayeredServices>,
     layers: Option<Next<Incoming>>,
 }
 

@@ -53,7 +53,7 @@ use proconsul_mux::driver::Stream;
 use tokio::sync::watch;
 
 #[cfg(feature = "grpc")]
-pub(super) use self::http::{Protocol, guarded_if};
+pub(super) use self::http::{RequestKind, guarded_if};
 use crate::{Context, Denied};
 
 /// Decides which calling service may make which call. Its methods run in the connections' tasks, so they must not block.

@@ -31,7 +31,7 @@ use crate::{BoxError, BuildError};
 pub(super) const NO_ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::UNSPECIFIED), 0);
 
 /// A connection, and the address of its peer.
-type Arrival = (Transport, SocketAddr);
+type AcceptedConnection = (Transport, SocketAddr);
 
 /// The source of a server's connections, for [`ServerBuilder::listen`](crate::ServerBuilder::listen). tokio's `TcpListener` and
 /// `UnixListener` convert to it.
@@ -41,7 +41,7 @@ type Arrival = (Transport, SocketAddr);
 /// [`connections_per_client`](crate::ServerBuilder::connections_per_client).
 pub struct Listener {
     pub(super) address: SocketAddr,
-    arrivals: BoxStream<'static, io::Result<Arrival>>,
+    arrivals: BoxStream<'static, io::Result<AcceptedConnection>>,
 }
 
 impl Listener {
@@ -99,7 +99,7 @@ impl Listener {
         }))
     }
 
-    fn new<E: Into<BoxError>>(arrivals: impl Stream<Item = Result<Arrival, E>> + Send + 'static) -> Self {
+    fn new<E: Into<BoxError>>(arrivals: impl Stream<Item = Result<AcceptedConnection, E>> + Send + 'static) -> Self {
         let as_io_error = |error: E| error.into().downcast().map_or_else(io::Error::other, |error| *error);
         Self { address: NO_ADDRESS, arrivals: arrivals.map_err(as_io_error).fuse().boxed() }
     }
@@ -154,7 +154,7 @@ pub(super) fn unix_peer_of(io: &mut driver::Stream) -> Option<UnixPeer> {
 ///
 /// Sharing lets the handle close the listening socket at once, without waiting for the accept loop's task.
 #[derive(Clone)]
-pub(super) struct SharedArrivals(Arc<Mutex<BoxStream<'static, io::Result<Arrival>>>>);
+pub(super) struct SharedArrivals(Arc<Mutex<BoxStream<'static, io::Result<AcceptedConnection>>>>);
 
 impl SharedArrivals {
     pub(super) fn of(listener: Listener) -> Self {
@@ -163,7 +163,7 @@ impl SharedArrivals {
 
     /// Polls for the next connection. Once the stream has ended, this stays pending forever, so that the server keeps serving its open
     /// connections until it is stopped.
-    pub(super) fn poll_next(&self, cx: &mut Context<'_>) -> Poll<io::Result<Arrival>> {
+    pub(super) fn poll_next(&self, cx: &mut Context<'_>) -> Poll<io::Result<AcceptedConnection>> {
         std::task::ready!(self.0.lock().poll_next_unpin(cx)).map_or(Poll::Pending, Poll::Ready)
     }
 

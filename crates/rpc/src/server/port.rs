@@ -30,7 +30,7 @@ use tokio::{io::DuplexStream, sync::watch, task::JoinHandle};
 
 use super::{
     OwnConnection,
-    caller::Origin,
+    caller::PeerOrigin,
     drain::{DrainSignal, OWN_PROTOCOL_DRAIN_TIME},
     guard::{ConnectionGuard, Guard},
     listener::unix_peer_of,
@@ -122,7 +122,7 @@ impl Port {
     }
 
     pub(super) fn caller(&self, entry: &Arc<Entry>, io: &mut Stream) -> Caller {
-        let origin = unix_peer_of(io).map(|peer| Origin { address: None, unix_peer: Some(peer) });
+        let origin = unix_peer_of(io).map(|peer| PeerOrigin { address: None, unix_peer: Some(peer) });
         Caller::new(Some(Arc::clone(entry)), self.stop.subscribe(), self.guard_for(Some(io)), origin)
     }
 
@@ -249,18 +249,20 @@ impl Port {
 impl MultiplexedConnections for Port {
     fn find(&self, entry: &Entry) -> Option<Box<dyn Multiplexed>> {
         match entry.row()?.then.route()? {
-            Route::RpcMulti => Some(Box::new(Handle(self.open.get(entry.id())?))),
+            Route::RpcMulti => Some(Box::new(MultiplexedAdapter(self.open.get(entry.id())?))),
             #[cfg(feature = "grpc")]
-            Route::InternalGrpc | Route::ExternalGrpc => Some(Box::new(Handle(self.grpc.open.get(entry.id())?))),
+            Route::InternalGrpc | Route::ExternalGrpc => {
+                Some(Box::new(MultiplexedAdapter(self.grpc.open.get(entry.id())?)))
+            }
             _ => None,
         }
     }
 }
 
 /// Adapts a connection to the trait `Multiplexed`, through which admission control closes unused connections to make room for new ones.
-struct Handle<C>(Arc<C>);
+struct MultiplexedAdapter<C>(Arc<C>);
 
-impl Multiplexed for Handle<Connection> {
+impl Multiplexed for MultiplexedAdapter<Connection> {
     fn is_used(&self) -> bool {
         self.0.is_used()
     }
@@ -271,7 +273,7 @@ impl Multiplexed for Handle<Connection> {
 }
 
 #[cfg(feature = "grpc")]
-impl Multiplexed for Handle<proconsul_grpc_server::Connection> {
+impl Multiplexed for MultiplexedAdapter<proconsul_grpc_server::Connection> {
     fn is_used(&self) -> bool {
         self.0.is_used()
     }

@@ -31,7 +31,7 @@ pub(super) enum Rest {
 /// How the connection's task does socket I/O in one poll: alternating reads and writes (`Usual`), none until tokio has fetched new I/O
 /// events (`Wait`), or all reads before any write (`ReadFirst`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Order {
+pub(super) enum IoOrder {
     Usual,
     Wait,
     ReadFirst,
@@ -44,7 +44,7 @@ impl Rest {
     }
 
     #[inline]
-    pub(super) fn order(&mut self, begins_exchange: bool, shared: &Shared) -> Order {
+    pub(super) fn order(&mut self, begins_exchange: bool, shared: &Shared) -> IoOrder {
         match self {
             Self::Possible if begins_exchange && shared.lock().session.last_input() + SILENCE_MIN <= super::now() => {
                 let resume = Arc::new(ResumeDriver(shared.clone()));
@@ -52,14 +52,14 @@ impl Rest {
                 // tokio keeps the waker of a task that yields until it has polled the operating system.
                 // The first poll of `yield_now` is always pending, so its result is ignored.
                 let _ = pin!(tokio::task::yield_now()).poll(&mut Context::from_waker(&Waker::from(resume)));
-                Order::Wait
+                IoOrder::Wait
             }
-            Self::Yielded(resume) if resume.strong_count() > 0 => Order::Wait,
+            Self::Yielded(resume) if resume.strong_count() > 0 => IoOrder::Wait,
             Self::Yielded(_) => {
                 *self = Self::Possible;
-                Order::ReadFirst
+                IoOrder::ReadFirst
             }
-            Self::Never | Self::Possible => Order::Usual,
+            Self::Never | Self::Possible => IoOrder::Usual,
         }
     }
 }

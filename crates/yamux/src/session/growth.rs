@@ -6,11 +6,11 @@
 //! call waits.
 use std::time::{Duration, Instant};
 
-use proconsul_flow::Progress;
+use proconsul_flow::ReaderProgress;
 
 use super::{Session, StreamKey};
 use crate::config::ADAPTIVE_WINDOW;
-use crate::stream::Reading;
+use crate::stream::ReadMode;
 
 impl<T> Session<T> {
     /// Tops up a reused stream's window for its next reply. Small replies use little of the window, so they rarely make
@@ -18,7 +18,7 @@ impl<T> Session<T> {
     #[cfg(feature = "tokio")]
     #[inline]
     pub(crate) fn expect_reply(&mut self, key: StreamKey) {
-        let Some(stream) = self.stream(key).filter(|stream| stream.reading != Reading::Items) else { return };
+        let Some(stream) = self.stream(key).filter(|stream| stream.reading != ReadMode::Items) else { return };
         let (id, window) = (stream.id, self.reply_window());
         let missing = window.saturating_sub(stream.recv.outstanding());
         self.windows.finish(id.0);
@@ -34,7 +34,7 @@ impl<T> Session<T> {
     /// stream with excess credit is not reused for another call.
     #[cfg(feature = "tokio")]
     pub(crate) fn expect_rest(&mut self, key: StreamKey, missing: usize) {
-        let Some(stream) = self.stream(key).filter(|stream| stream.reading == Reading::Replies) else { return };
+        let Some(stream) = self.stream(key).filter(|stream| stream.reading == ReadMode::Replies) else { return };
         let initial = self.config.window();
         // The rest of the current frame has been taken from the window already.
         let missing = u32::try_from(missing.saturating_sub(self.body.remaining())).unwrap_or(u32::MAX);
@@ -46,7 +46,7 @@ impl<T> Session<T> {
             self.grant_ahead(key, lacking);
         }
         if let Some(stream) = self.stream_mut(key) {
-            stream.reading = Reading::ReplyWithinWindow;
+            stream.reading = ReadMode::ReplyWithinWindow;
         }
     }
 
@@ -54,8 +54,8 @@ impl<T> Session<T> {
     /// once the peer has credit for the whole reply.
     #[cfg(feature = "tokio")]
     pub(crate) fn end_reply(&mut self, key: StreamKey) {
-        if let Some(stream) = self.stream_mut(key).filter(|stream| stream.reading == Reading::ReplyWithinWindow) {
-            stream.reading = Reading::Replies;
+        if let Some(stream) = self.stream_mut(key).filter(|stream| stream.reading == ReadMode::ReplyWithinWindow) {
+            stream.reading = ReadMode::Replies;
         }
     }
 
@@ -101,7 +101,7 @@ pub trait GrowthExt {
     /// Reports that the application has read `bytes` of a stream, like [`consumed`](Session::consumed), and also resizes the stream's
     /// receive window to suit the rate of reading.
     ///
-    /// `least` is a suggested minimum window size; [`Progress::least`] says when it applies.
+    /// `least` is a suggested minimum window size; [`ReaderProgress::least`] says when it applies.
     ///
     /// `circumstances` returns the current time, and the most credit that all streams together may grant beyond their initial windows. It
     /// is called about once for every 16 KiB, so most small reads need no clock.
@@ -138,14 +138,24 @@ impl<T> GrowthExt for Session<T> {
         let Some(stream) = self.stream(key) else { return };
         let read = bytes.min(stream.recv.held() as usize) as u32;
         let outstanding = stream.recv.outstanding() - read;
-        let is_reply = stream.reading != Reading::Items;
+        let is_reply = stream.reading != ReadMode::Items;
         let measurable = self.windows.measurable(read, outstanding, is_reply);
         if let Some(bytes) = measurable.filter(|_| stream.state.can_receive()) {
             let (stream, is_used_up) = (stream.id.0, stream.recv.is_used_up());
             let (initial, unread) = (self.config.window(), self.unread_bytes.saturating_sub(read) as usize);
             let (now, allowance) = circumstances();
-            let progress =
-                Progress { stream, bytes, initial, outstanding, unread, allowance, is_reply, is_used_up, least, now };
+            let progress = ReaderProgress {
+                stream,
+                bytes,
+                initial,
+                outstanding,
+                unread,
+                allowance,
+                is_reply,
+                is_used_up,
+                least,
+                now,
+            };
             self.windows.record(progress);
         }
         self.consumed(key, bytes);

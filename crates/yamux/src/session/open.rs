@@ -3,7 +3,7 @@
 use super::{Session, StreamKey, waits_for_ack};
 use crate::error::{OpenError, SessionError};
 use crate::frame::{Flags, Kind};
-use crate::stream::{Reading, Stream, StreamId, StreamState};
+use crate::stream::{ReadMode, Stream, StreamId, StreamState};
 use crate::window::{INITIAL_WINDOW_BYTES, RecvWindow, SendWindow};
 use std::num::NonZeroU32;
 use std::time::Instant;
@@ -28,7 +28,7 @@ impl<T> Session<T> {
         let window = if is_unary { self.reply_window() } else { self.config.window() };
         if let Some(stream) = self.stream_mut(key) {
             stream.recv = RecvWindow::new(window);
-            stream.reading = if is_unary { Reading::Replies } else { Reading::Items };
+            stream.reading = if is_unary { ReadMode::Replies } else { ReadMode::Items };
         }
         self.announce(id, Flags::SYN, window);
         if let Some(timeout) = self.config.stream_open_timeout {
@@ -81,7 +81,7 @@ impl<T> Session<T> {
             state,
             unacked: state == StreamState::SynSent,
             finishing: false,
-            reading: Reading::Items,
+            reading: ReadMode::Items,
             backlog: None,
             data,
         });

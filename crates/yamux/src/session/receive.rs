@@ -4,7 +4,7 @@ use super::in_place::LARGE_FRAME_BYTES;
 use super::{PingId, Session, StreamKey, live};
 use crate::error::SessionError;
 use crate::frame::{Flags, HEADER_BYTES, Header, Kind};
-use crate::stream::{Flag, Reading, StreamId, StreamState, Violation, on_flag};
+use crate::stream::{Flag, ReadMode, StreamId, StreamState, Violation, on_flag};
 use crate::{config::Code, session::send::BatchingExt as _};
 use std::time::{Duration, Instant};
 
@@ -235,7 +235,7 @@ impl<T> Session<T> {
     fn grant_if_due(&mut self, stream: StreamKey) {
         let entry = self.streams.get_mut(stream.slot as usize).filter(|entry| entry.generation == stream.generation);
         let Some(entry) =
-            entry.filter(|entry| entry.state.can_receive() && entry.reading != Reading::ReplyWithinWindow)
+            entry.filter(|entry| entry.state.can_receive() && entry.reading != ReadMode::ReplyWithinWindow)
         else {
             return;
         };

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 /// State that is allocated only once a session carries a large transfer, or its socket does not accept a whole write. Most sessions never
 /// need it.
-pub(super) struct Transfers {
+pub(super) struct BulkWrites {
     pub(super) batch: BatchSize,
     /// The round-robin queue of streams that have unsent data and flow-control credit.
     /// [`send_deferred`](super::send::BatchingExt::send_deferred) sends one frame for each.
@@ -45,10 +45,10 @@ impl<T> Session<T> {
     }
 
     #[inline]
-    pub(super) fn transfers(&mut self) -> &mut Transfers {
+    pub(super) fn transfers(&mut self) -> &mut BulkWrites {
         let (batch, last_output) = (self.batch(), self.clock);
         self.transfers.get_or_insert_with(|| {
-            Box::new(Transfers {
+            Box::new(BulkWrites {
                 batch,
                 deferred: VecDeque::new(),
                 is_blocked: false,

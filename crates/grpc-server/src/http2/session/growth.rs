@@ -5,7 +5,7 @@
 //! nothing of the connection's budget or of the server's memory.
 use std::time::Instant;
 
-use proconsul_flow::{Progress, ReceiveWindows};
+use proconsul_flow::{ReaderProgress, ReceiveWindows};
 use proconsul_layers::internal::WindowGrowth;
 
 use super::Session;
@@ -44,7 +44,7 @@ impl Session {
         if let Some(bytes) = sizes.measurable(read, outstanding, false) {
             let (initial, unread) = (self.settings.stream_window, self.receive_window.unread as usize);
             let (allowance, now) = (memory.allowance(), clock());
-            sizes.record(Progress {
+            sizes.record(ReaderProgress {
                 stream,
                 bytes,
                 initial,

@@ -36,7 +36,7 @@ use tokio::{runtime::Handle, task::JoinHandle};
 
 use self::{
     movable::Movable,
-    schedule::{Found, Schedule},
+    schedule::{CheckResult, Schedule},
 };
 pub use self::{
     schedule::TICK,
@@ -162,9 +162,9 @@ fn run() {
 /// For each runtime that has a note and a busy worker, it spawns an empty task to wake an idle worker.
 ///
 /// `runtimes` is an empty vector that is passed in only to reuse its allocation.
-fn check(notes: &mut Vec<Note>, runtimes: &mut Vec<Handle>) -> Found {
+fn check(notes: &mut Vec<Note>, runtimes: &mut Vec<Handle>) -> CheckResult {
     if notes.is_empty() {
-        return Found::NoNotes;
+        return CheckResult::NoNotes;
     }
     notes.retain(|note| {
         let (runtime, stays) = note.check();
@@ -179,7 +179,7 @@ fn check(notes: &mut Vec<Note>, runtimes: &mut Vec<Handle>) -> Found {
     for runtime in runtimes.drain(..).filter(has_busy_worker) {
         runtime.spawn(async {});
     }
-    if notes.is_empty() { Found::Settled } else { Found::WaitingTask }
+    if notes.is_empty() { CheckResult::Settled } else { CheckResult::WaitingTask }
 }
 
 /// Returns true if any worker is running. If all workers are parked, one of them is waiting for socket events, so none has to be woken.

@@ -12,7 +12,7 @@ mod tests;
 mod windows; // the windows of one connection, and their budget
 
 pub use batch::BatchSize;
-pub use windows::{Progress, ReceiveWindows};
+pub use windows::{ReaderProgress, ReceiveWindows};
 
 /// Size up to which a stream's window grows.
 pub const WINDOW_BYTES_MAX: u32 = 16 << 20;

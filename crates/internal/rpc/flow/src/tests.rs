@@ -45,8 +45,18 @@ impl Receiver {
         let left = &mut self.outstanding[stream as usize];
         let (initial, outstanding) = (INITIAL, left.saturating_sub(bytes));
         if let Some(bytes) = self.windows.measurable(*left - outstanding, outstanding, is_reply) {
-            let progress =
-                Progress { stream, bytes, initial, outstanding, unread, allowance, is_reply, is_used_up, least, now };
+            let progress = ReaderProgress {
+                stream,
+                bytes,
+                initial,
+                outstanding,
+                unread,
+                allowance,
+                is_reply,
+                is_used_up,
+                least,
+                now,
+            };
             self.windows.record(progress);
         }
         let size = self.windows.size(stream, INITIAL);

@@ -21,8 +21,8 @@ const SAMPLE_ROUND_TRIPS: u32 = 4;
 const SAMPLE_TIME_MIN: Duration = Duration::from_millis(500);
 /// The part of a connection's memory budget for receive windows that is kept for streams whose measured read rates need larger windows.
 ///
-/// A window is raised to the caller's minimum size ([`Progress::least`]) only while this much is left, both of that budget and of the
-/// server's limit on window growth ([`Progress::allowance`]).
+/// A window is raised to the caller's minimum size ([`ReaderProgress::least`]) only while this much is left, both of that budget and of the
+/// server's limit on window growth ([`ReaderProgress::allowance`]).
 const RESERVED_BYTES: usize = BUDGET_BYTES / 2;
 /// When a connection's last large transfer ends, its vector of per-stream rate measurements is shrunk to this capacity.
 const IDLE_CAPACITY: usize = 4;
@@ -30,7 +30,7 @@ const IDLE_CAPACITY: usize = 4;
 /// The sizes of the receive windows of one connection's streams.
 ///
 /// ```
-/// use proconsul_flow::{Progress, ReceiveWindows};
+/// use proconsul_flow::{ReaderProgress, ReceiveWindows};
 /// use std::time::{Duration, Instant};
 ///
 /// let (stream, initial, now) = (1, 256 << 10, Instant::now());
@@ -41,7 +41,7 @@ const IDLE_CAPACITY: usize = 4;
 ///     if let Some(bytes) = windows.measurable(initial / 2, outstanding, false) {
 ///         let (unread, allowance) = (outstanding as usize, usize::MAX);
 ///         let (is_reply, is_used_up, least) = (false, false, 0);
-///         windows.record(Progress { stream, bytes, initial, outstanding, unread, allowance, is_reply, is_used_up, least, now });
+///         windows.record(ReaderProgress { stream, bytes, initial, outstanding, unread, allowance, is_reply, is_used_up, least, now });
 ///     }
 /// }
 /// assert_eq!(windows.size(stream, initial), 1 << 20);
@@ -55,7 +55,7 @@ pub struct ReceiveWindows {
 
 /// The progress of a stream's reader. All sizes are in bytes.
 #[derive(Clone, Copy, Debug)]
-pub struct Progress {
+pub struct ReaderProgress {
     /// The stream's identifier.
     pub stream: u32,
     /// The number of bytes that were read, rounded to steps of 16 KiB by [`ReceiveWindows::measurable`].
@@ -182,7 +182,7 @@ impl ReceiveWindows {
 
     /// Adds a read to the measurement of its stream's read rate. Once enough bytes or time have been measured, it resizes the stream's
     /// receive window.
-    pub fn record(&mut self, progress: Progress) {
+    pub fn record(&mut self, progress: ReaderProgress) {
         let round_trip = Duration::from_micros(self.round_trip_micros.max(ROUND_TRIP_MICROS_MIN).into());
         self.transfers.get_or_insert_default().record(progress, round_trip);
     }
@@ -201,8 +201,8 @@ impl Transfers {
         self.streams.binary_search_by_key(&stream, |transfer| transfer.stream)
     }
 
-    fn record(&mut self, progress: Progress, round_trip: Duration) {
-        let Progress { stream, bytes, initial, is_used_up, least, now, .. } = progress;
+    fn record(&mut self, progress: ReaderProgress, round_trip: Duration) {
+        let ReaderProgress { stream, bytes, initial, is_used_up, least, now, .. } = progress;
         let place = match self.find(stream) {
             Ok(place) => place,
             Err(place) => {
@@ -252,7 +252,7 @@ impl Transfers {
 
     /// Resizes a stream's receive window to `wanted`, as far as the connection's memory budget allows. One call takes at most half of what
     /// is left of that budget.
-    fn resize(&mut self, place: usize, wanted: u32, progress: Progress, round_trip: Duration) {
+    fn resize(&mut self, place: usize, wanted: u32, progress: ReaderProgress, round_trip: Duration) {
         let Transfer { growth: before, promised, .. } = self.streams[place];
         let wanted = wanted.saturating_sub(progress.initial);
         if wanted > 0 && self.budget_left(progress) / 2 <= wanted.saturating_sub(before) as usize {
@@ -280,11 +280,11 @@ impl Transfers {
     }
 
     /// Returns the bytes by which all windows together may still grow.
-    fn room(&self, progress: Progress) -> usize {
+    fn room(&self, progress: ReaderProgress) -> usize {
         self.budget_left(progress).min(progress.allowance.saturating_sub(self.promised))
     }
 
-    fn budget_left(&self, progress: Progress) -> usize {
+    fn budget_left(&self, progress: ReaderProgress) -> usize {
         BUDGET_BYTES.saturating_sub(progress.unread).saturating_sub(self.growth)
     }
 

@@ -17,14 +17,14 @@ pub(super) const INCOMPLETE_BYTES_MAX: usize = 0xffff;
 const RECORD_BYTES: usize = 16 * 1024;
 
 /// Abstracts over rustls's unbuffered client and server connections, which have no common trait.
-pub(in crate::driver) trait Side: Unpin {
+pub(in crate::driver) trait UnbufferedConnection: Unpin {
     type Data;
 
     fn state(&self) -> &CommonState;
     fn process<'c, 'r>(&'c mut self, records: &'r mut [u8]) -> UnbufferedStatus<'c, 'r, Self::Data>;
 }
 
-impl Side for UnbufferedClientConnection {
+impl UnbufferedConnection for UnbufferedClientConnection {
     type Data = ClientConnectionData;
 
     fn state(&self) -> &CommonState {
@@ -36,7 +36,7 @@ impl Side for UnbufferedClientConnection {
     }
 }
 
-impl Side for UnbufferedServerConnection {
+impl UnbufferedConnection for UnbufferedServerConnection {
     type Data = ServerConnectionData;
 
     fn state(&self) -> &CommonState {
@@ -66,7 +66,7 @@ pub(super) struct Session<S> {
     is_closed: bool,
 }
 
-impl<S: Side> Session<S> {
+impl<S: UnbufferedConnection> Session<S> {
     pub(super) fn new(tls: S) -> Self {
         Self {
             tls,

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::{
     Summary, snapshot,
-    source::{self, LogChange, Source},
+    source::{self, ConsulStore, LogChange},
     switch::{self, Program, staged},
 };
 use crate::{
@@ -59,7 +59,7 @@ pub fn inspect(
         locks => locks.map(|_| false)?,
     };
     switch::check(disk, raft, Program::Proconsul)?;
-    let source = Source::open(disk, raft)?;
+    let source = ConsulStore::open(disk, raft)?;
     let restored = source.snapshot.as_ref().map(|meta| restore(disk, raft, meta, machine));
     let restored_index = restored.transpose().map_err(snapshot::as_consuls)?.unwrap_or(0);
     let summary = source.read_log(disk, is_locked, &mut |change| match (change, machine) {
@@ -120,7 +120,7 @@ pub fn import(
     // Holding Consul's file locks already keeps another process from importing this directory at the same time. So proconsul's own lock is
     // taken now only if there are none. Otherwise it is taken late, because it leaves a file behind even if the import fails.
     let early_lock = consuls_locks.is_empty().then(|| recovery::lock(disk, raft)).transpose()?;
-    let source = Source::open(disk, raft)?;
+    let source = ConsulStore::open(disk, raft)?;
     let mut progress = ImportProgress { total_bytes: source.size(disk), done_bytes: 0, logged_tenths: 0 };
     tracing::info!(directory = %raft.display(), mib = progress.total_bytes >> 20, "importing Consul's Raft data");
     let (summary, _lock) = switch::stage(disk, raft, || {

@@ -27,7 +27,7 @@ pub(super) struct Sequence {
 
 /// The result of assembling the log, after the last entry of Consul's log store was added.
 #[derive(Debug)]
-pub(super) struct Finished {
+pub(super) struct AssembledLog {
     /// Last index and term of Consul's snapshot. The term is lowered if the log store continues with a lower term, because terms must not
     /// fall along a Raft log.
     pub(super) snapshot: Position,
@@ -77,12 +77,12 @@ impl Sequence {
 
     /// Finishes assembling the log after the last entry of Consul's log store was added. `current_term` is the Raft term saved in that
     /// store. If it is below the snapshot's term and no entry follows the snapshot, the snapshot's term is lowered to it.
-    pub(super) fn finish(mut self, current_term: u64) -> Finished {
+    pub(super) fn finish(mut self, current_term: u64) -> AssembledLog {
         if self.last.index <= self.snapshot.index && current_term < self.snapshot.term {
             self.note_conflict(|| format!("the current term is {current_term}"));
             self.snapshot.term = current_term.max(1);
         }
-        Finished {
+        AssembledLog {
             snapshot: self.snapshot,
             must_restart: self.last.index < self.snapshot.index,
             conflict: self.conflict,
@@ -114,7 +114,7 @@ mod tests {
             step.restart_after.inspect(|start| log = ((start.term, start.index), Vec::new()));
             log.1.extend(step.is_kept.then_some(entry.1));
         }
-        let Finished { snapshot, must_restart, conflict } = sequence.finish(4);
+        let AssembledLog { snapshot, must_restart, conflict } = sequence.finish(4);
         let (start, kept) = if must_restart { ((snapshot.term, snapshot.index), Vec::new()) } else { log };
         Ok((start, kept, conflict.is_some()))
     }

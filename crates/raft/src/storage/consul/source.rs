@@ -9,7 +9,7 @@ use super::{
     CURRENT_TERM, LAST_VOTE_CANDIDATE, LAST_VOTE_TERM, LogStore, PEERS_INFO, Summary,
     bolt::Bolt,
     boltdb::{self, BoltDb},
-    sequence::{Finished, Sequence},
+    sequence::{AssembledLog, Sequence},
     snapshot,
     wal::{self, Wal},
 };
@@ -71,7 +71,7 @@ enum Entries {
 }
 
 /// Consul's log store and its newest snapshot.
-pub(super) struct Source {
+pub(super) struct ConsulStore {
     raft: PathBuf,
     entries: Entries,
     stable: StableStore,
@@ -113,7 +113,7 @@ pub(crate) fn invalid_peers(raft: &Path, cause: String) -> StorageError {
     cannot_switch(&raft.join(peers_file::NAME), cause, "Correct or remove the file")
 }
 
-impl Source {
+impl ConsulStore {
     /// Opens the store that Consul would open: an existing `raft.db` wins over `wal/`.
     pub(super) fn open(disk: &dyn Disk, raft: &Path) -> Result<Self, StorageError> {
         let stores = names(disk, raft)?;
@@ -205,7 +205,7 @@ impl Source {
             Entries::BoltDb(store) => store.for_each(saved.index, &mut visit)?,
             Entries::Deleted => {}
         }
-        let Finished { snapshot, must_restart, conflict } = sequence.finish(self.stable.current_term);
+        let AssembledLog { snapshot, must_restart, conflict } = sequence.finish(self.stable.current_term);
         if must_restart {
             apply(LogChange::Restart(snapshot))?;
         }

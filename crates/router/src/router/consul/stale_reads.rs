@@ -22,11 +22,11 @@ const QUERIES_MAX: usize = 4096;
 ///
 /// When the newer generation is full, the older generation is dropped, together with the queries that were not repeated.
 #[derive(Default)]
-pub(crate) struct SeenIndexes([HashMap<u64, Seen>; 2]);
+pub(crate) struct SeenIndexes([HashMap<u64, LastStaleReply>; 2]);
 
 /// What is remembered of the latest reply to a Consul read with `AllowStale`, in order to detect a later reply with older data.
 #[derive(Clone, Copy)]
-struct Seen {
+struct LastStaleReply {
     index: u64,
     server: ServerId,
     /// The query was a blocking one.
@@ -37,7 +37,7 @@ struct Seen {
 }
 
 impl SeenIndexes {
-    fn get(&self, query: u64) -> Option<Seen> {
+    fn get(&self, query: u64) -> Option<LastStaleReply> {
         self.0.iter().find_map(|generation| generation.get(&query).copied())
     }
 
@@ -47,7 +47,7 @@ impl SeenIndexes {
         }
     }
 
-    fn set(&mut self, query: u64, seen: Seen) {
+    fn set(&mut self, query: u64, seen: LastStaleReply) {
         if self.0[0].len() >= QUERIES_MAX {
             self.0[1] = std::mem::take(&mut self.0[0]);
         }
@@ -94,8 +94,8 @@ impl Attempt<'_> {
             call.alternative_to(&asked) <= Fitness::Suspected
         };
         let blocks = plan.waits && !self.has_waited_elsewhere();
-        let is_restore = |seen: Seen| seen.server == self.pick.id && (blocks || !seen.has_blocked);
-        let goes_back = |seen: Seen| {
+        let is_restore = |seen: LastStaleReply| seen.server == self.pick.id && (blocks || !seen.has_blocked);
+        let goes_back = |seen: LastStaleReply| {
             index < seen.index && !is_restore(seen)
                 || index < seen.leader_index && call.router.directory.lock().is_stand_in(&self.pick)
         };
@@ -119,7 +119,7 @@ impl Attempt<'_> {
         }
         match plan.query {
             Some(Query { hash, is_stale: true }) => {
-                let seen = Seen { index, server: self.pick.id, has_blocked: blocks, leader_index: 0 };
+                let seen = LastStaleReply { index, server: self.pick.id, has_blocked: blocks, leader_index: 0 };
                 call.router.seen_indexes.lock().set(hash, seen);
             }
             Some(Query { hash, is_stale: false }) => call.router.seen_indexes.lock().set_leader_index(hash, index),

@@ -77,7 +77,7 @@ pub(super) struct ListingHealth {
 
 /// The message `HealthListResponse` of `health.proto`.
 #[derive(Message)]
-struct Listed {
+struct HealthListResponse {
     #[prost(btree_map = "string, message", tag = 1)]
     statuses: BTreeMap<String, HealthCheckResponse>,
 }
@@ -96,7 +96,7 @@ impl Handler for ListingHealth {
         let (health, names) = (self.health.clone(), Arc::clone(&self.names));
         // The request has no fields, so it is not read.
         Box::pin(async move {
-            let mut listed = Listed::default();
+            let mut listed = HealthListResponse::default();
             for name in names.iter() {
                 let status = health.check(request_for(name)).await.ok();
                 listed.statuses.extend(status.map(|status| (String::from(*name), status.into_inner())));

@@ -6,11 +6,11 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, Version, hea
 use proconsul_grpc_server::{Handler, internal::split_path};
 use tonic::body::Body;
 
-use super::{context_of, routes::Responding};
+use super::{context_of, routes::GrpcResponseFuture};
 use crate::BuildError;
 
 /// Calls a service without the layers.
-fn call_directly(service: &(dyn Handler + 'static), mut request: Request<Body>) -> Responding {
+fn call_directly(service: &(dyn Handler + 'static), mut request: Request<Body>) -> GrpcResponseFuture {
     let context = context_of(&mut request);
     request.extensions_mut().insert(context);
     service.call_when_ready(request)
@@ -44,7 +44,7 @@ impl PublicPaths {
 }
 
 impl Handler for PublicPaths {
-    fn call(&self, request: Request<Body>) -> Responding {
+    fn call(&self, request: Request<Body>) -> GrpcResponseFuture {
         match (self.public.get(request.uri().path()), &self.layered) {
             (Some(service), _) => call_directly(&**service, request),
             (None, Some(layered)) => layered.call(request),
@@ -66,7 +66,7 @@ struct ActualVersion(Version);
 pub(super) struct AsHttp2(pub(super) Arc<dyn Handler>);
 
 impl Handler for AsHttp2 {
-    fn call(&self, mut request: Request<Body>) -> Responding {
+    fn call(&self, mut request: Request<Body>) -> GrpcResponseFuture {
         let actual = ActualVersion(std::mem::replace(request.version_mut(), Version::HTTP_2));
         request.extensions_mut().insert(actual);
         self.0.call(request)
@@ -104,7 +104,7 @@ impl Preflights {
 }
 
 impl Handler for Preflights {
-    fn call(&self, request: Request<Body>) -> Responding {
+    fn call(&self, request: Request<Body>) -> GrpcResponseFuture {
         let method = (request.method() == Method::OPTIONS).then(|| self.method_in(request.uri().path()));
         let Some(method) = method.flatten() else { return self.services.call(request) };
         let (head, body) = request.into_parts();

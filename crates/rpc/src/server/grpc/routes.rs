@@ -15,12 +15,12 @@ use tonic::{Code, Status, body::Body, codegen::BoxFuture};
 use tower::{ServiceExt, service_fn, util::BoxCloneSyncService};
 use tower_service::Service;
 
-use super::{plain_http::restore_version, services::ListenerServices, status_of, unread::Unread};
+use super::{plain_http::restore_version, services::ListenerServices, status_of, unread::UnreadBody};
 use crate::{BoxError, layers::Passes};
 
-pub(super) type Responding = BoxFuture<Response<Body>, Infallible>;
+pub(super) type GrpcResponseFuture = BoxFuture<Response<Body>, Infallible>;
 
-/// A future with the same output as [`Responding`], but not necessarily boxed.
+/// A future with the same output as [`GrpcResponseFuture`], but not necessarily boxed.
 pub(super) trait ResponseFuture: Future<Output = Result<Response<Body>, Infallible>> + Send + Unpin {}
 
 impl<F: Future<Output = Result<Response<Body>, Infallible>> + Send + Unpin> ResponseFuture for F {}
@@ -50,7 +50,7 @@ impl GrpcRoutes {
     /// Builds the stack of `grpc_layer`s, which all services and listeners share. Returns `None` if there are no such layers.
     pub(super) fn around_services(layers: Vec<HttpLayer>) -> Option<Self> {
         let innermost = Self::new(service_fn(|mut request: Request<Body>| async move {
-            let Destination { services, passes } = request
+            let ListenerExtension { services, passes } = request
                 .extensions_mut()
                 .remove()
                 .ok_or("a `grpc_layer` has dropped the request's extensions: keep them")?;
@@ -65,7 +65,7 @@ impl GrpcRoutes {
 impl<B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static> Service<Request<B>> for GrpcRoutes {
     type Response = Response<Body>;
     type Error = Infallible;
-    type Future = Responding;
+    type Future = GrpcResponseFuture;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         if self.failure.is_none() {
@@ -74,7 +74,7 @@ impl<B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static> S
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, request: Request<B>) -> Responding {
+    fn call(&mut self, request: Request<B>) -> GrpcResponseFuture {
         let calling = match self.failure.take() {
             Some(status) => ready(Err(status)).boxed(),
             None => Service::call(&mut self.inner, request.map(Body::new)),
@@ -85,34 +85,36 @@ impl<B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static> S
 
 /// A request extension that tells the innermost service of the shared layer stack which listener's services the request is for.
 #[derive(Clone)]
-struct Destination {
+struct ListenerExtension {
     services: Arc<ListenerServices>,
     passes: Passes,
 }
 
 /// The services of one listener, behind the layers.
-pub(super) struct Routed {
+pub(super) struct LayeredServices {
     pub(super) services: Arc<ListenerServices>,
     pub(super) layers: Option<GrpcRoutes>,
 }
 
-impl Handler for Routed {
-    fn call(&self, request: Request<Body>) -> Responding {
+impl Handler for LayeredServices {
+    fn call(&self, request: Request<Body>) -> GrpcResponseFuture {
         Box::pin(self.respond(request))
     }
 }
 
-impl Routed {
+impl LayeredServices {
     pub(super) fn respond(&self, mut request: Request<Body>) -> impl ResponseFuture + use<> {
         let Some(layers) = &self.layers else { return self.services.call(request).left_future() };
         let passes = Passes::default();
-        request.extensions_mut().insert(Destination { services: Arc::clone(&self.services), passes: passes.clone() });
+        request
+            .extensions_mut()
+            .insert(ListenerExtension { services: Arc::clone(&self.services), passes: passes.clone() });
         if self.services.is_plain_http {
             // Do not wrap a plain HTTP request's body to track whether it is read. Only gRPC responses report that the handler has not run
             // (`NotRun`), and the wrapper would hide from a forwarding handler that the body is empty.
             return layers.call_when_ready(request).left_future().right_future();
         }
-        let (request, unread) = Unread::observe(request);
+        let (request, unread) = UnreadBody::observe(request);
         let responding = layers.call_when_ready(request).map(move |Ok(mut response)| {
             let is_error = !response.status().is_success() || code_of(&response).is_some_and(|code| code != Code::Ok);
             // Mark an error response with whether a handler may have run. That depends on how often the request has passed through the

@@ -11,8 +11,8 @@ use proconsul_grpc_server::{
 use tonic::{Code, Status, body::Body};
 
 use super::{
-    routes::{Responding, ResponseFuture, code_of},
-    unread::Unread,
+    routes::{GrpcResponseFuture, ResponseFuture, code_of},
+    unread::UnreadBody,
 };
 use crate::{
     NotLeader,
@@ -40,7 +40,7 @@ impl ListenerServices {
         let (name, _) = split_path(request.uri().path()).unwrap_or_default();
         let service = self.named.get(name).or(self.fallback.as_ref());
         let is_web_over_http1 = request.version() < Version::HTTP_2 && is_grpc_web(request.headers());
-        let responding: Responding = match (service, &self.router) {
+        let responding: GrpcResponseFuture = match (service, &self.router) {
             (_, Some(router)) if self.is_plain_http => router.call_when_ready(request),
             // This is a gRPC-Web call that no tower layer has translated to gRPC. Try the user's plain HTTP service (`router`) before the
             // gRPC `service`, because it may contain the same service behind its own gRPC-Web layer.
@@ -67,7 +67,7 @@ fn unknown(path: &str) -> Response<Body> {
 /// different, because tonic adds every `Status` that a handler returns to the response's extensions.
 fn call_service(service: &(dyn Handler + 'static), request: Request<Body>) -> impl ResponseFuture + use<> {
     let target = request.uri().path_and_query().cloned();
-    let (request, unread) = Unread::observe(request);
+    let (request, unread) = UnreadBody::observe(request);
     service.call_when_ready(request).map(move |Ok(mut response)| {
         if let Some(status) = response.extensions().get::<Status>() {
             log_sources(target.as_ref().map(PathAndQuery::path), status);
@@ -94,9 +94,9 @@ fn call_router(
     router: &(dyn Handler + 'static),
     request: Request<Body>,
     otherwise: Option<Arc<dyn Handler>>,
-) -> Responding {
+) -> GrpcResponseFuture {
     let (head, body) = request.into_parts();
-    let (mut request, unread) = Unread::observe(Request::from_parts(head.clone(), body));
+    let (mut request, unread) = UnreadBody::observe(Request::from_parts(head.clone(), body));
     if !is_grpc_web(request.headers()) {
         // If an outer layer has translated gRPC-Web to gRPC, the version may still be HTTP/1. A second `GrpcWebLayer` in the router lets
         // gRPC through only if the version is HTTP/2.

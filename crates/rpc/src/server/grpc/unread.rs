@@ -16,9 +16,9 @@ use tonic::{Status, body::Body};
 type Slot = Arc<Mutex<Option<Body>>>;
 
 /// A handle that can recover a request's body if the request is dropped before anything has read the body.
-pub(super) struct Unread(Slot);
+pub(super) struct UnreadBody(Slot);
 
-impl Unread {
+impl UnreadBody {
     pub(super) fn observe(request: Request<Body>) -> (Request<Body>, Self) {
         let (head, body) = request.into_parts();
         let size = http_body::Body::size_hint(&body);

@@ -24,7 +24,7 @@ use crate::{Denied, context::Caller};
 
 /// The kind of requests that a guarded handler serves. It decides whether a denial is sent as a gRPC status or as HTTP 403.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Protocol {
+pub(crate) enum RequestKind {
     /// gRPC and gRPC-Web, including browsers' CORS preflight requests.
     Grpc,
     PlainHttp,
@@ -32,19 +32,19 @@ pub(crate) enum Protocol {
 
 /// If `is_guarded`, wraps `handler` so that the guards of a call's connection authorize the call first. Otherwise returns `handler`
 /// unchanged.
-pub(crate) fn guarded_if(is_guarded: bool, handler: Arc<dyn Handler>, protocol: Protocol) -> Arc<dyn Handler> {
+pub(crate) fn guarded_if(is_guarded: bool, handler: Arc<dyn Handler>, protocol: RequestKind) -> Arc<dyn Handler> {
     if is_guarded { Arc::new(GuardedHandler { handler, protocol }) } else { handler }
 }
 
 struct GuardedHandler {
     handler: Arc<dyn Handler>,
-    protocol: Protocol,
+    protocol: RequestKind,
 }
 
 impl Handler for GuardedHandler {
     fn call(&self, mut request: Request<Body>) -> BoxFuture<'static, Result<Response<Body>, Infallible>> {
         let content_type = request.headers().get(CONTENT_TYPE);
-        let is_grpc = self.protocol == Protocol::Grpc
+        let is_grpc = self.protocol == RequestKind::Grpc
             && content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"));
         let mut permit = match Permit::request(&request) {
             Ok(permit) => permit,

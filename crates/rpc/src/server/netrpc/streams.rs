@@ -65,7 +65,7 @@ impl Allowance {
 }
 
 /// The state that a streaming call's task shares with the request stream that its handler reads.
-struct Link {
+struct RequestStreamState {
     codec: Codec,
     allowance: Arc<Allowance>,
     /// Holds the call's byte stream once the stream has opened. The channel closes when the call ends.
@@ -87,7 +87,7 @@ struct Link {
 pub struct Requests(Option<Arc<Reader>>);
 
 struct Reader {
-    link: Arc<Link>,
+    link: Arc<RequestStreamState>,
     /// Dropping this sender tells the call's task that the request stream has been read to its end, or dropped.
     _held: oneshot::Sender<()>,
 }
@@ -113,7 +113,7 @@ impl Requests {
     }
 }
 
-impl Link {
+impl RequestStreamState {
     async fn next_request<T: Message>(&self, frames: &mut Option<Frames<Duplex>>) -> Result<Option<T>> {
         tokio::task::consume_budget().await;
         let max = self.allowance.settings.message_bytes_max;
@@ -178,7 +178,7 @@ pub(super) struct StreamCall {
 
 /// The state that moves into the task of a streaming call.
 struct Writing {
-    link: Arc<Link>,
+    link: Arc<RequestStreamState>,
     /// Completes when the request stream has been read to its end, or dropped.
     released: oneshot::Receiver<()>,
     method: &'static MethodRow,
@@ -206,7 +206,7 @@ impl StreamCall {
             ))
         })?;
         let (duplex, receiver) = watch::channel(None);
-        let link = Arc::new(Link {
+        let link = Arc::new(RequestStreamState {
             codec: handler.signature.codec,
             allowance: Arc::clone(allowance),
             duplex: receiver,
@@ -329,7 +329,7 @@ impl Drop for Writer {
 
 impl Writer {
     /// Writes the replies, followed by either an end frame or an error frame. Returns true if the call has succeeded.
-    async fn write_all(&mut self, running: Running, link: &Link) -> bool {
+    async fn write_all(&mut self, running: Running, link: &RequestStreamState) -> bool {
         let max = link.allowance.settings.message_bytes_max;
         let written = self.write_replies(running, link, max).await;
         let result = link.check().and(written);
@@ -347,7 +347,7 @@ impl Writer {
     }
 
     /// Writes the replies until they end, or until the request stream fails.
-    async fn write_replies(&mut self, running: Running, link: &Link, max: usize) -> Result<(), Failure> {
+    async fn write_replies(&mut self, running: Running, link: &RequestStreamState, max: usize) -> Result<(), Failure> {
         let mut failed = pin!(link.failed.notified());
         let reply = tokio::select! {
             biased;
@@ -372,7 +372,7 @@ impl Writer {
     async fn write_items(
         &mut self,
         poll_frame: &mut PollFrame,
-        link: &Link,
+        link: &RequestStreamState,
         mut failed: Pin<&mut Notified<'_>>,
     ) -> Result<(), Failure> {
         let (mut frame, mut turns) = (Vec::new(), Turns::new());
@@ -442,7 +442,7 @@ impl Writer {
 /// disconnects. Dropping it aborts the call's task.
 struct OpenStream {
     duplex: watch::Sender<Option<Duplex>>,
-    link: Arc<Link>,
+    link: Arc<RequestStreamState>,
     _task: OwnedTask<Result<(), Failure>>,
     _place: OwnedSemaphorePermit,
 }

@@ -42,7 +42,7 @@ pub(super) struct Exchanges {
 pub(super) struct Exchange {
     /// The number that distinguishes this request from all others on the connection. See [`ExchangeId`].
     pub(super) number: u64,
-    pub(super) progress: Progress,
+    pub(super) progress: ExchangePhase,
     /// The bytes of the request that have not been put into data frames yet.
     pub(super) request: Request,
     /// True while the request is in the round-robin queue of requests that wait to send their next frame.
@@ -52,7 +52,7 @@ pub(super) struct Exchange {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Progress {
+pub(super) enum ExchangePhase {
     /// The stream has had no request, or the peer has begun to respond to it.
     #[default]
     Idle,
@@ -118,7 +118,7 @@ impl Inner {
 
     /// Fails a stream's request, and records that the peer's application will never read it, so that a retry is safe.
     pub(super) fn fail_unread(&mut self, id: CellId, cause: OpenError) {
-        self.cells[id].exchange.progress = Progress::Unread(cause);
+        self.cells[id].exchange.progress = ExchangePhase::Unread(cause);
         self.abort(id, crate::driver::now());
     }
 
@@ -174,7 +174,7 @@ impl Inner {
         let Some(cell) = self.cells.get_mut(id) else { return };
         cell.exchange.on_accepted();
         cell.finish_input();
-        if cell.exchange.progress == Progress::Queued {
+        if cell.exchange.progress == ExchangePhase::Queued {
             self.fail_unread(id, OpenError::RemoteGoAway);
         }
     }
@@ -201,8 +201,8 @@ impl Inner {
     /// a graceful shutdown, and has promised that it never began to handle them.
     pub(super) fn on_drained(&mut self) {
         for (_, cell) in self.cells.iter_mut().filter(|(_, cell)| !cell.is_reset && !cell.is_finished) {
-            if matches!(cell.exchange.progress, Progress::Unaccepted | Progress::Accepted) {
-                cell.exchange.progress = Progress::Unread(OpenError::RemoteGoAway);
+            if matches!(cell.exchange.progress, ExchangePhase::Unaccepted | ExchangePhase::Accepted) {
+                cell.exchange.progress = ExchangePhase::Unread(OpenError::RemoteGoAway);
                 cell.mark_reset();
             }
         }
@@ -211,27 +211,27 @@ impl Inner {
 
 impl Exchange {
     pub(super) fn is_queued(&self, id: ExchangeId) -> bool {
-        self.number == id.number && self.progress == Progress::Queued
+        self.number == id.number && self.progress == ExchangePhase::Queued
     }
 
     fn on_accepted(&mut self) {
-        if self.progress == Progress::Unaccepted {
-            self.progress = Progress::Accepted;
+        if self.progress == ExchangePhase::Unaccepted {
+            self.progress = ExchangePhase::Accepted;
         }
     }
 
     /// Records that response data has arrived. The peer has thus read the request, so a later failure is never reported as safe to retry.
     #[inline]
     pub(super) fn on_data(&mut self) {
-        if matches!(self.progress, Progress::Unaccepted | Progress::Accepted) {
-            self.progress = Progress::Idle;
+        if matches!(self.progress, ExchangePhase::Unaccepted | ExchangePhase::Accepted) {
+            self.progress = ExchangePhase::Idle;
         }
     }
 
     /// Records a RST from the peer. A RST in place of the ACK refuses the stream, so the request is unread.
     pub(super) fn on_reset(&mut self) {
-        if matches!(self.progress, Progress::Queued | Progress::Unaccepted) {
-            self.progress = Progress::Unread(OpenError::RemoteGoAway);
+        if matches!(self.progress, ExchangePhase::Queued | ExchangePhase::Unaccepted) {
+            self.progress = ExchangePhase::Unread(OpenError::RemoteGoAway);
         }
     }
 }

@@ -11,7 +11,7 @@
 //! Each group has its own allowance of [`OUTPUT_WRITERS_MAX`] bytes, so a small call never waits until a large one is
 //! complete.
 
-use super::exchanges::Progress;
+use super::exchanges::ExchangePhase;
 use super::{Cell, CellId, Inner, LARGE_WRITE_BYTES, wake};
 use crate::driver::{OUTPUT_WRITERS_MAX, now, request::Request};
 use crate::error::OpenError;
@@ -72,7 +72,7 @@ impl Inner {
         let (is_running, takes_streams) = (self.is_running(), self.takes_streams());
         let cell = &mut self.cells[id.cell];
         cell.exchange.number = id.number;
-        cell.exchange.progress = Progress::Queued;
+        cell.exchange.progress = ExchangePhase::Queued;
         if !takes_streams || cell.is_reset || cell.is_finished {
             self.fail_unread(id.cell, if is_running { OpenError::RemoteGoAway } else { OpenError::Over });
             return place;
@@ -93,9 +93,11 @@ impl Inner {
     pub(in crate::driver) fn is_unsent(&self, id: ExchangeId) -> bool {
         let Some(cell) = self.cells.get(id.cell).filter(|cell| cell.exchange.number == id.number) else { return false };
         match cell.exchange.progress {
-            Progress::Queued | Progress::Unread(_) => true,
-            Progress::Idle => false,
-            Progress::Unaccepted | Progress::Accepted => !cell.is_reset && self.unwritten_beginning(id).is_some(),
+            ExchangePhase::Queued | ExchangePhase::Unread(_) => true,
+            ExchangePhase::Idle => false,
+            ExchangePhase::Unaccepted | ExchangePhase::Accepted => {
+                !cell.is_reset && self.unwritten_beginning(id).is_some()
+            }
         }
     }
 
@@ -106,12 +108,12 @@ impl Inner {
             return false;
         }
         let progress = self.cells[id.cell].exchange.progress;
-        if progress == Progress::Queued
-            || !matches!(progress, Progress::Unread(_)) && self.remove_from_blocked_batch(id)
+        if progress == ExchangePhase::Queued
+            || !matches!(progress, ExchangePhase::Unread(_)) && self.remove_from_blocked_batch(id)
         {
             self.fail_unread(id.cell, OpenError::Over);
         }
-        matches!(self.cells[id.cell].exchange.progress, Progress::Unread(_))
+        matches!(self.cells[id.cell].exchange.progress, ExchangePhase::Unread(_))
     }
 
     /// Returns the request's position in [`Requests::begun`], if its first frame is in the batch being written to the socket and the socket
@@ -142,7 +144,7 @@ impl Inner {
         *batch_bytes -= frames.len();
         self.writing -= frames.len();
         let cell = &mut self.cells[id.cell];
-        if cell.exchange.progress == Progress::Unaccepted {
+        if cell.exchange.progress == ExchangePhase::Unaccepted {
             // The stream's SYN was removed with the request, so the peer never learns of the stream and needs no RST.
             self.session.forget(std::mem::replace(&mut cell.key, StreamKey::NONE));
         }
@@ -220,11 +222,11 @@ impl Inner {
                 Ok(key) => cell.key = key,
                 Err(error) => return self.fail_unread(id.cell, error),
             }
-            cell.exchange.progress = Progress::Unaccepted;
+            cell.exchange.progress = ExchangePhase::Unaccepted;
             room -= LARGE_WRITE_BYTES;
         } else {
             self.session.expect_reply(cell.key);
-            cell.exchange.progress = Progress::Accepted;
+            cell.exchange.progress = ExchangePhase::Accepted;
         }
         self.frame_request(id, room);
         let frames = start..self.output_len();
@@ -252,7 +254,7 @@ impl Inner {
     pub(super) fn on_writable(&mut self, id: CellId) {
         let Some(Cell { exchange, writer, .. }) = self.cells.get_mut(id) else { return };
         wake(writer);
-        let has_rest = !exchange.request.is_empty() && exchange.progress != Progress::Queued;
+        let has_rest = !exchange.request.is_empty() && exchange.progress != ExchangePhase::Queued;
         if has_rest && !std::mem::replace(&mut exchange.awaits_turn, true) {
             self.requests.continuing.push_back(ExchangeId { cell: id, number: exchange.number });
         }

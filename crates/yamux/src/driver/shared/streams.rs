@@ -1,7 +1,7 @@
 //! Implements reading, writing and closing for a stream's handle, on the state that the handle shares with the
 //! connection's task.
 
-use super::exchanges::Progress;
+use super::exchanges::ExchangePhase;
 use super::{Cell, CellId, Inner, over, was_reset};
 use crate::frame::HEADER_BYTES;
 use crate::session::StreamKey;
@@ -41,7 +41,7 @@ impl Cell {
     /// Returns the error of a stream that was reset, or whose session is over.
     fn error(&self, is_over: bool) -> io::Error {
         match self.exchange.progress {
-            Progress::Unread(cause) => io::Error::new(io::ErrorKind::NotConnected, cause),
+            ExchangePhase::Unread(cause) => io::Error::new(io::ErrorKind::NotConnected, cause),
             _ if self.is_overdue => io::Error::new(io::ErrorKind::ConnectionReset, OVERDUE),
             _ if is_over => over(),
             _ => was_reset(),
@@ -51,8 +51,8 @@ impl Cell {
     /// Returns what a reader gets at the peer's FIN.
     fn end_of_input(&self) -> io::Result<usize> {
         match self.exchange.progress {
-            Progress::Unread(_) => Err(self.error(false)),
-            Progress::Accepted if !self.exchange.request.is_empty() => {
+            ExchangePhase::Unread(_) => Err(self.error(false)),
+            ExchangePhase::Accepted if !self.exchange.request.is_empty() => {
                 Err(io::Error::new(io::ErrorKind::BrokenPipe, "the server closed it during the request"))
             }
             _ => Ok(0),

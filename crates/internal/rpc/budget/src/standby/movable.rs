@@ -40,7 +40,7 @@ struct State {
     /// A generation number. It is incremented when the connection's original task polls it, and when a substitute task is spawned because
     /// that task is stuck. A substitute exits once the number has changed.
     term: u64,
-    wait: Wait,
+    wait: PollDelay,
     /// True if this future is in the list that the standby (watchdog) thread checks for stuck tasks.
     is_noted: bool,
     /// True if the connection allowed, during its last poll, that a handler's task polls it next to write its response (`offer_turn`).
@@ -49,7 +49,7 @@ struct State {
 
 /// How long a connection's future has been waiting to be polled since it was woken. A watchdog thread uses it to detect a stuck task.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Wait {
+enum PollDelay {
     NotDue,
     Due,
     /// The watchdog thread has seen once that the connection was woken but not polled. If that is still so at its next check, it wakes the
@@ -67,7 +67,7 @@ impl Movable {
             has_ended: false,
             runner: None,
             term: 0,
-            wait: Wait::NotDue,
+            wait: PollDelay::NotDue,
             is_noted: false,
             is_offered: false,
         };
@@ -93,7 +93,7 @@ impl Movable {
         let replaced = state.runner.replace(cx.waker().clone()).filter(|runner| !runner.will_wake(cx.waker()));
         let future = state.future.take();
         if future.is_some() {
-            state.wait = Wait::NotDue;
+            state.wait = PollDelay::NotDue;
         }
         drop(state);
         // Another task drove the connection until now. Wake it, so that it exits if it was only a temporary substitute.
@@ -112,11 +112,11 @@ impl Movable {
             return self.wake_runner_if_due();
         }
         let mut state = lock(&self.state);
-        if state.wait != Wait::NotDue
+        if state.wait != PollDelay::NotDue
             && state.runner.is_some()
             && let Some(future) = state.future.take()
         {
-            state.wait = Wait::NotDue;
+            state.wait = PollDelay::NotDue;
             drop(state);
             // The result is not needed. If the connection finishes in this poll, its own task is woken and exits.
             let _ = self.run(future, &Waker::from(Arc::clone(self)));
@@ -127,7 +127,7 @@ impl Movable {
     /// wake-up in order to poll the connection itself, and then does not.
     pub(super) fn wake_runner_if_due(&self) {
         let mut state = lock(&self.state);
-        let runner = if state.wait != Wait::NotDue && state.future.is_some() { state.runner.take() } else { None };
+        let runner = if state.wait != PollDelay::NotDue && state.future.is_some() { state.runner.take() } else { None };
         drop(state);
         if let Some(runner) = runner {
             runner.wake();
@@ -155,7 +155,7 @@ impl Movable {
         }
         state.future = Some(future);
         state.is_offered = IS_OFFERED.get();
-        if state.wait != Wait::NotDue {
+        if state.wait != PollDelay::NotDue {
             let runner = state.runner.take();
             drop(state);
             if let Some(runner) = runner {
@@ -171,8 +171,8 @@ impl Movable {
     }
 
     fn mark_due(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
-        if state.wait == Wait::NotDue {
-            state.wait = Wait::Due;
+        if state.wait == PollDelay::NotDue {
+            state.wait = PollDelay::Due;
         }
         let was_noted = replace(&mut state.is_noted, true);
         drop(state);
@@ -185,21 +185,21 @@ impl Movable {
     /// another task to poll it. Returns true if another check is needed.
     pub(super) fn check(self: &Arc<Self>) -> bool {
         let mut state = lock(&self.state);
-        if state.has_ended || matches!(state.wait, Wait::NotDue | Wait::Substituted) {
+        if state.has_ended || matches!(state.wait, PollDelay::NotDue | PollDelay::Substituted) {
             state.is_noted = false;
             return false;
         }
         if state.future.is_none() {
             // A task is polling the future right now, so it is not stuck in a queue.
-        } else if state.wait == Wait::Due {
-            state.wait = Wait::Checked;
+        } else if state.wait == PollDelay::Due {
+            state.wait = PollDelay::Checked;
         } else if let Some(runner) = state.runner.take() {
             // The connection needs a poll, but its task was never scheduled: a handler's task has intercepted the wake-up, or tokio has
             // deferred it. Waking it from this non-worker thread puts it into the global queue, where any free worker finds it.
             drop(state);
             runner.wake();
         } else {
-            state.wait = Wait::Substituted;
+            state.wait = PollDelay::Substituted;
             state.term += 1;
             let (this, term) = (Arc::clone(self), state.term);
             drop(state);

@@ -14,7 +14,7 @@ const GRACE: Duration = Duration::from_millis(3);
 
 /// What the standby (watchdog) thread has found when it checked its list of possibly stuck workers and tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Found {
+pub(super) enum CheckResult {
     NoNotes,
     /// The watchdog thread had workers or connection tasks to check, and none of those tasks is still waiting to be polled.
     Settled,
@@ -33,11 +33,11 @@ impl Schedule {
     }
 
     /// Returns how long the watchdog thread sleeps before it looks for stuck tasks again, or `None` if it should sleep until notified.
-    pub(super) fn pause(&self, found: Found) -> Option<Duration> {
+    pub(super) fn pause(&self, found: CheckResult) -> Option<Duration> {
         match found {
-            Found::NoNotes => None,
-            Found::Settled => self.is_traffic_steady.then_some(TICK),
-            Found::WaitingTask => Some(GRACE),
+            CheckResult::NoNotes => None,
+            CheckResult::Settled => self.is_traffic_steady.then_some(TICK),
+            CheckResult::WaitingTask => Some(GRACE),
         }
     }
 }
@@ -57,7 +57,7 @@ mod tests {
             while let Some(pause) = next {
                 (now, count) = (now + pause, count + 1);
                 let notes = std::iter::from_fn(|| calls.next_if(|call| *call <= now)).count();
-                next = schedule.pause(if notes == 0 { Found::NoNotes } else { Found::Settled });
+                next = schedule.pause(if notes == 0 { CheckResult::NoNotes } else { CheckResult::Settled });
             }
         }
         count

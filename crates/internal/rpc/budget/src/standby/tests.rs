@@ -157,7 +157,7 @@ fn a_check_wakes_no_worker_of_an_idle_runtime() {
     let counts = || (metrics.global_queue_depth(), [0, 1].map(|worker| metrics.worker_park_unpark_count(worker)));
     let before = counts();
     let mut notes = vec![Note::Polled(PollFlag::default(), runtime.handle().clone())];
-    assert_eq!(check(&mut notes, &mut Vec::new()), Found::Settled);
+    assert_eq!(check(&mut notes, &mut Vec::new()), CheckResult::Settled);
     assert_eq!(counts(), before);
 }
 

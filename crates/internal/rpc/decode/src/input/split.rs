@@ -18,12 +18,12 @@ const SENDER_BYTES: usize = 6;
 pub(super) struct DirectionSplitter {
     /// Bytes whose sender is not known yet.
     held: Vec<u8>,
-    protocol: Protocol,
+    protocol: SplitMode,
 }
 
 /// The protocol of the bytes.
 #[derive(Debug, Default)]
-enum Protocol {
+enum SplitMode {
     #[default]
     Unknown,
     /// The stream is not split: all its bytes are attributed to this one direction of the connection.
@@ -62,7 +62,7 @@ struct FrameSplitter {
 impl DirectionSplitter {
     /// Creates a splitter. `said`: the direction of all bytes, if it is known.
     pub(super) fn new(said: Option<Direction>) -> Self {
-        Self { protocol: said.map_or(Protocol::Unknown, Protocol::One), ..Self::default() }
+        Self { protocol: said.map_or(SplitMode::Unknown, SplitMode::One), ..Self::default() }
     }
 
     /// Emits the next bytes with their directions, as far as those are known.
@@ -90,24 +90,24 @@ impl DirectionSplitter {
     fn next(&mut self, at: usize, last: bool) -> Option<(Direction, usize)> {
         let rest = &self.held[at..];
         let next = match &mut self.protocol {
-            Protocol::One(direction) => return Some((*direction, rest.len())),
-            Protocol::Unknown if rest.len() <= HEADER_BYTES && !last => return None,
-            Protocol::Unknown => {
+            SplitMode::One(direction) => return Some((*direction, rest.len())),
+            SplitMode::Unknown if rest.len() <= HEADER_BYTES && !last => return None,
+            SplitMode::Unknown => {
                 self.protocol = detect(rest);
                 // If the protocol was recognised only after the first byte, that byte is the type byte, which the
                 // client has sent.
-                let chooses = matches!(self.protocol, Protocol::Messages(_) | Protocol::Frames(_))
+                let chooses = matches!(self.protocol, SplitMode::Messages(_) | SplitMode::Frames(_))
                     && detect_content(rest).is_none();
                 return if chooses { Some((Direction::ToServer, 1)) } else { self.next(at, last) };
             }
-            Protocol::Messages(messages) => messages.next(rest, last),
-            Protocol::Frames(frames) => frames.next(rest, last),
+            SplitMode::Messages(messages) => messages.next(rest, last),
+            SplitMode::Frames(frames) => frames.next(rest, last),
         };
         match next {
             Ok(next) => next,
             Err(by) => {
                 // The bytes are invalid, which the decoder will report.
-                self.protocol = Protocol::One(by);
+                self.protocol = SplitMode::One(by);
                 Some((by, rest.len()))
             }
         }
@@ -115,21 +115,21 @@ impl DirectionSplitter {
 }
 
 /// Detects the protocol, with or without the type byte before it.
-fn detect(bytes: &[u8]) -> Protocol {
+fn detect(bytes: &[u8]) -> SplitMode {
     let routed = || match bytes {
         [0 | 4, rest @ ..] => detect_content(rest),
         _ => None,
     };
     detect_content(bytes)
         .or_else(routed)
-        .unwrap_or_else(|| Protocol::One(looks_like::sender(bytes).unwrap_or(Direction::ToServer)))
+        .unwrap_or_else(|| SplitMode::One(looks_like::sender(bytes).unwrap_or(Direction::ToServer)))
 }
 
-fn detect_content(bytes: &[u8]) -> Option<Protocol> {
+fn detect_content(bytes: &[u8]) -> Option<SplitMode> {
     if looks_like::rpc(bytes).is_some() {
-        return Some(Protocol::Messages(MessageSplitter::default()));
+        return Some(SplitMode::Messages(MessageSplitter::default()));
     }
-    looks_like::yamux(bytes).then(|| Protocol::Frames(FrameSplitter::default()))
+    looks_like::yamux(bytes).then(|| SplitMode::Frames(FrameSplitter::default()))
 }
 
 /// The direction and length of the next run of bytes, or `None` if more bytes are needed. The error stands for invalid

@@ -9,7 +9,7 @@
 //! stream's window (RFC 9113, 6.9.2). The connection's window limits the data that is already in flight by then.
 use std::time::Instant;
 
-use proconsul_flow::{BUDGET_BYTES, Progress, ReceiveWindows, WINDOW_BYTES_MAX};
+use proconsul_flow::{BUDGET_BYTES, ReaderProgress, ReceiveWindows, WINDOW_BYTES_MAX};
 
 use super::{Config, Receiving, Session};
 use crate::{
@@ -94,7 +94,7 @@ impl Windows {
     pub(super) fn measure(&mut self, stream: u32, window: &ReceiveWindow, read: u32) {
         if let (Some(bytes), Some((clock, _))) = (self.sizes.measurable(read, window.outstanding(), false), self.clock)
         {
-            self.sizes.record(Progress {
+            self.sizes.record(ReaderProgress {
                 stream,
                 bytes,
                 initial: self.initial(),

@@ -36,7 +36,7 @@ pub(super) async fn discarding_unread<F: Future<Output = Response<Body>>>(
     let expects_continue = request.headers().contains_key(EXPECT);
     let (has_begun, response) = watch::channel(false);
     let request =
-        request.map(|body| Body::new(RequestBody(Some(Unread { body, response, runtime: Handle::current() }))));
+        request.map(|body| Body::new(RequestBody(Some(RemainingBody { body, response, runtime: Handle::current() }))));
     let mut response = respond(request).await;
     let is_unread = has_begun.send(true).is_ok();
     if !is_unread {
@@ -58,7 +58,7 @@ pub(super) async fn discarding_unread<F: Future<Output = Response<Body>>>(
 }
 
 /// The part of a request body that has not been read yet.
-struct Unread {
+struct RemainingBody {
     body: Incoming,
     /// Becomes true when the response begins, and closes when the response ends.
     response: watch::Receiver<bool>,
@@ -66,7 +66,7 @@ struct Unread {
     runtime: Handle,
 }
 
-impl Unread {
+impl RemainingBody {
     /// Reads and discards the rest of the body. This cannot outlive the connection, because reading the body fails once the connection has
     /// closed.
     async fn discard(self) {
@@ -86,14 +86,14 @@ impl Unread {
 }
 
 /// The body that the handler gets. It holds `None` once it has been read to its end.
-struct RequestBody(Option<Unread>);
+struct RequestBody(Option<RemainingBody>);
 
 impl http_body::Body for RequestBody {
     type Data = Bytes;
     type Error = hyper::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
-        let Some(Unread { body, .. }) = &mut self.0 else { return Poll::Ready(None) };
+        let Some(RemainingBody { body, .. }) = &mut self.0 else { return Poll::Ready(None) };
         let frame = ready!(Pin::new(&mut *body).poll_frame(cx));
         if frame.is_none() || body.is_end_stream() {
             self.0 = None;
