@@ -28,7 +28,8 @@ async fn check(expected: ErrorKind, cases: Cases) {
     let ((mut leader, _), before) = (lab.dial(), (lab.raft.view(), lab.raft.progress(), lab.state()));
     for (name, bytes) in cases {
         let (mut link, served) = lab.dial();
-        let _closed_early = soon(link.stream.write_all(&bytes)).await;
+        // The server may close the connection before it has read all bytes.
+        let _ = soon(link.stream.write_all(&bytes)).await;
         link.stream.shutdown().await.unwrap();
         let error = soon(served).await.expect(name).expect_err(name);
         assert_eq!(error.kind(), expected, "{name}: {error}");

@@ -56,7 +56,8 @@ async fn a_leader_whose_disk_fills_up_learns_of_its_successor() {
     let (cluster, full) = quiet_cluster().await;
     let Process { raft, .. } = cluster.process(full).unwrap();
     cluster.hosts[full].lock().drive.faults().full = true;
-    let _in_doubt = write(&raft, 1).await;
+    // The outcome of this write is unknown.
+    let _ = write(&raft, 1).await;
     for _ in 0..2 {
         sleep(A_WHILE).await;
         let (leader, _) = insist(&cluster, async |leader| leader.raft.barrier().await).await;

@@ -135,7 +135,9 @@ impl Pipe {
 
     fn push(&mut self, delay: Duration, bytes: &[u8]) {
         self.queue.push_back((Instant::now() + delay, Bytes::copy_from_slice(bytes)));
-        self.reader.take().into_iter().for_each(Waker::wake);
+        if let Some(reader) = self.reader.take() {
+            reader.wake();
+        }
     }
 }
 

@@ -142,8 +142,9 @@ fn with_own_protocols(builder: ServerBuilder, protocols: &[(OwnProtocol, &'stati
 
 async fn exchange(mut io: impl AsyncRead + AsyncWrite + Unpin, request: &[u8]) -> String {
     let mut response = String::new();
-    let _may_be_refused = io.write_all(request).await;
-    let _may_be_refused = io.read_to_string(&mut response).await;
+    // The write and the read fail if the server refuses the connection.
+    let _ = io.write_all(request).await;
+    let _ = io.read_to_string(&mut response).await;
     response
 }
 

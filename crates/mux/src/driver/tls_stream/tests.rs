@@ -142,7 +142,8 @@ impl<S: OnPipe> Pair<S> {
         while !self.server.pipe().output.is_empty() {
             self.client.read_tls(&mut self.server.pipe().output).expect("room");
             self.client.process_new_packets()?;
-            let _would_block = self.client.reader().read_to_end(&mut self.received);
+            // The read ends with `WouldBlock` while the connection is open.
+            let _ = self.client.reader().read_to_end(&mut self.received);
         }
         while self.client.wants_write() {
             self.client.write_tls(&mut self.server.pipe().input).expect("room");

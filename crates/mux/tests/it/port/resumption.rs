@@ -98,7 +98,9 @@ async fn call(address: SocketAddr, client: &Arc<ClientConfig>, reply_bytes: usiz
     let (connector, tcp) = (TlsConnector::from(Arc::clone(client)), TcpStream::connect(address).await?);
     let mut tls = connector
         .connect_with("localhost".try_into().unwrap(), tcp, |session| {
-            session.early_data().into_iter().for_each(|mut early| early.write_all(&[1]).unwrap());
+            if let Some(mut early) = session.early_data() {
+                early.write_all(&[1]).unwrap();
+            }
         })
         .await?;
     if !tls.get_ref().1.is_early_data_accepted() {

@@ -285,7 +285,8 @@ async fn an_agent_changes_its_server_after_every_error_but_a_tokens_own_limit() 
         for write in [None, Some(1)] {
             let run = Run::agent();
             with_machine(&run.network, address(0, 0), |machine| machine.refusal = Some(error.clone()));
-            let _may_be_retried = call(&run.router, "dc1", write).await;
+            // This write may be retried, so it can succeed or fail.
+            let _ = call(&run.router, "dc1", write).await;
             let attempts = || run.network.world().machines[&address(0, 0)].attempts;
             let before = attempts();
             let next = call(&run.router, "dc1", Some(2)).await;

@@ -178,7 +178,8 @@ async fn suspicion_moves_no_subscription_and_no_agent() {
     // The server responds on a new connection, while the subscription's connection passes nothing.
     world.machines[0].link.send_modify(|link| link.losses += 1);
     sleep(SECOND * 15).await;
-    let _has_no_such_method = send(&router, Job::read(0)).await;
+    // The call fails, because the server has no such method.
+    let _ = send(&router, Job::read(0)).await;
     sleep(SECOND * 15).await;
     assert!(*router.stalls().borrow());
 }

@@ -100,7 +100,8 @@ async fn a_shared_fetch_outlives_its_first_caller_only_without_inherited_deadlin
         let cache = Client::mock(cache).await.unwrap();
         let hasty = cache.with_options(CallOptions::new().timeout(SECOND));
         let patient = async || assert_eq!(cache.call::<bool>("Cache.Get", &()).await.unwrap(), outlives);
-        let _may_time_out = meanwhile(hasty.call::<bool>("Cache.Get", &()), MS * 100, patient).await;
+        // This call may time out.
+        let _ = meanwhile(hasty.call::<bool>("Cache.Get", &()), MS * 100, patient).await;
     }
 }
 

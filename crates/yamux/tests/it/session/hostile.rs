@@ -84,9 +84,21 @@ proptest! {
                         peer.session.write(key, &vec![0; count]);
                     }
                 }
-                Act::Finish(at) => nth(at).into_iter().for_each(|key| peer.session.finish(key)),
-                Act::Reset(at) => nth(at).into_iter().for_each(|key| peer.session.reset(key)),
-                Act::Consume(at, count) => nth(at).into_iter().for_each(|key| peer.session.consumed(key, count)),
+                Act::Finish(at) => {
+                    if let Some(key) = nth(at) {
+                        peer.session.finish(key);
+                    }
+                }
+                Act::Reset(at) => {
+                    if let Some(key) = nth(at) {
+                        peer.session.reset(key);
+                    }
+                }
+                Act::Consume(at, count) => {
+                    if let Some(key) = nth(at) {
+                        peer.session.consumed(key, count);
+                    }
+                }
                 Act::Ping => {
                     peer.session.ping(peer.now);
                 }
