@@ -71,7 +71,6 @@ impl Cause {
         matches!(self, Self::Answered(text) if text.as_str().starts_with(SYSTEM_PREFIX))
     }
 
-    /// Returns true if this is the error with which a server answers a ping while it is not serving.
     pub(crate) fn is_not_serving(&self) -> bool {
         matches!(self, Self::Answered(text) if text.as_str() == NOT_SERVING)
     }

@@ -36,15 +36,20 @@ impl LeaderHints {
         }
     }
 
-    /// Fills in what is known about the leader of the call's method. A call with a routing key stays with its server, and gets no hint.
+    /// Fills in what is known about the leader of the call's method.
     pub(super) fn inform<'a>(&self, choice: Choice<'a>) -> Choice<'a> {
-        let Some(hint) = self.0.get(choice.method).filter(|_| choice.key.is_none()) else { return choice };
+        let Some(hint) = self.0.get(choice.method).filter(|_| choice.may_seek_leader()) else { return choice };
         // After a failed attempt, the cached leader may be outdated. So the call ignores it, and looks for the leader among all servers.
         Choice { needs_leader: true, leader: hint.filter(|_| !choice.follows_attempt()), ..choice }
     }
 }
 
 impl Choice<'_> {
+    /// Returns true if the call may go to whichever server leads. A call with a routing key stays with the server of that key.
+    pub(crate) fn may_seek_leader(self) -> bool {
+        self.key.is_none()
+    }
+
     /// Adjusts a server's health rank for a call that must go to the leader, so that the cached leader is preferred to the followers.
     ///
     /// Because the preference works through the health rank, the call follows the cached leader into any traffic split or failover

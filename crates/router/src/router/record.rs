@@ -7,7 +7,7 @@ use std::{
 use super::{Attempt, attempt::Stage, write_order::WriteOrder};
 use crate::{
     AttemptOutcome, BreakerChange, Cause, Code, FinalStatus, Peer, ServerId,
-    directory::{FinishedAttempt, Protocol, ServerList, StatusOrigin},
+    directory::{Directory, FinishedAttempt, Protocol, ServerList, StatusOrigin},
     liveness::{Standing, now},
     policy::{CallKind, Classification, Dialling, Evidence, Remedy, Retries, ServerEffect, WaitForReady},
 };
@@ -26,9 +26,7 @@ impl Attempt<'_> {
         let (mut breaker_change, mut fault_change) = (None, None);
 
         let mut directory = router.directory.lock();
-        if self.call.request.options.key.is_none() {
-            directory.leader_hints.accepted(status.method, self.pick.id);
-        }
+        self.update_leader_hint(&mut directory, true);
         let (has_breaker, is_fault) = (directory.has_breaker, is_judged_now && directory.is_server_fault(&status));
         if is_probe {
             breaker_change = directory.ended(&self.pick, outcome, now);
@@ -102,14 +100,10 @@ impl Attempt<'_> {
         let router = self.call.router;
         let mut directory = router.directory.lock();
         let breaker_change = directory.attempt_ended(&self.pick, outcome, now);
-        // Update which server is remembered as the Raft leader for calls of this method, unless the call has a hash key. Such a call goes
-        // to that key's server, which says nothing about where other calls should go.
-        if self.call.request.options.key.is_none() {
-            if class.remedy == Remedy::FindLeader {
-                directory.leader_hints.refused(self.call.method(), self.pick.id);
-            } else if class.is_result {
-                directory.leader_hints.accepted(self.call.method(), self.pick.id);
-            }
+        if class.remedy == Remedy::FindLeader {
+            self.update_leader_hint(&mut directory, false);
+        } else if class.is_result {
+            self.update_leader_hint(&mut directory, true);
         }
         if let Some(list) = directory.list_of(&self.pick) {
             self.record_cause(list, cause, class.server, outcome, now);
@@ -128,6 +122,19 @@ impl Attempt<'_> {
             }
         }
         breaker_change
+    }
+
+    /// Records whether this server is the Raft leader for the call's method, unless the call has a routing key. Such a call goes to that
+    /// key's server, which says nothing about where other calls should go.
+    fn update_leader_hint(&self, directory: &mut Directory, is_leader: bool) {
+        if self.call.request.options.key.is_some() {
+            return;
+        }
+        if is_leader {
+            directory.leader_hints.accepted(self.call.method(), self.pick.id);
+        } else {
+            directory.leader_hints.refused(self.call.method(), self.pick.id);
+        }
     }
 
     fn origin_of(&self, cause: &Cause, class: &Classification) -> StatusOrigin {

@@ -374,7 +374,7 @@ impl RoutedCall<'_> {
             // The same follower is asked twice without a backoff only if the dials of all other servers have failed meanwhile. Return false
             // then, so that the call backs off. Otherwise it would alternate between those dials and that follower without ever pausing.
             let is_repeated = choice.followers.split_last().is_some_and(|(last, earlier)| earlier.contains(last));
-            choice.key.is_none() && !is_repeated && self.best(choice) < Fitness::Follower
+            choice.may_seek_leader() && !is_repeated && self.best(choice) < Fitness::Follower
         })
     }
 
