@@ -7,7 +7,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use proconsul_types::{Call, MethodRow, Rejected};
+use proconsul_types::{Call, MethodRow, Rejected, internal::panic_message};
 use tower_layer::Layer;
 use tower_service::Service;
 
@@ -110,6 +110,5 @@ impl<F> Drop for CatchPanicFuture<F> {
 }
 
 fn report(method: &'static MethodRow, panic: &(dyn Any + Send)) {
-    let said = panic.downcast_ref::<&str>().copied().or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-    tracing::error!(method = method.name, panic = said.unwrap_or("no text"), "a handler panicked");
+    tracing::error!(method = method.name, panic = panic_message(panic).unwrap_or("no text"), "a handler panicked");
 }

@@ -2,9 +2,10 @@
 //!
 //! A runtime swallows the panic of a task. The server would keep its ports open and look alive while, say, no session expires any more.
 //! A task may have left shared state half changed, so none is restarted: the whole server fails, and its process exits with the cause.
-use std::{any::Any, future::pending, panic::AssertUnwindSafe};
+use std::{future::pending, panic::AssertUnwindSafe};
 
 use futures_util::{FutureExt, future::BoxFuture};
+use proconsul_types::internal::panic_message;
 use tokio::{sync::watch, task::JoinHandle};
 
 /// Holds the first failure of a server's tasks. Clones share it.
@@ -27,7 +28,7 @@ impl Supervisor {
             if let Err(panic) = AssertUnwindSafe(task).catch_unwind().await {
                 let cause = format!(
                     "its task \"{name}\" has panicked: {}. Restart the process, and please report this",
-                    message(&*panic)
+                    panic_message(&*panic).unwrap_or("no message")
                 );
                 tracing::error!("the node cannot continue: {cause}");
                 supervisor.fail(cause);
@@ -71,11 +72,6 @@ impl Supervisor {
     fn fail(&self, cause: String) {
         self.0.send_modify(|first| *first = first.take().or(Some(cause)));
     }
-}
-
-fn message(panic: &(dyn Any + Send)) -> &str {
-    let formatted = panic.downcast_ref::<String>().map(String::as_str);
-    formatted.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message")
 }
 
 #[cfg(test)]

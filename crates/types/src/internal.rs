@@ -15,3 +15,8 @@ pub use crate::{
     uuid::is_uuid,
     wire_text::{GoQuoted, GoQuotedChar},
 };
+
+/// Returns the message of a caught panic, or `None` if its payload is not text.
+pub fn panic_message(panic: &(dyn std::any::Any + Send)) -> Option<&str> {
+    panic.downcast_ref::<&str>().copied().or_else(|| panic.downcast_ref::<String>().map(String::as_str))
+}

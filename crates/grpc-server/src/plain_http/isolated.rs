@@ -1,6 +1,8 @@
 //! Catches panics in the user's futures and bodies, so that they do not bring down the connection.
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use proconsul_types::internal::panic_message;
+
 /// A value whose panics are caught and logged, including a panic of its destructor. It is dropped at its first panic.
 pub(super) struct Isolated<T>(Option<T>);
 
@@ -34,8 +36,7 @@ impl<T> Drop for Isolated<T> {
 fn catch<R>(step: impl FnOnce() -> R) -> Option<R> {
     let result = catch_unwind(AssertUnwindSafe(step));
     if let Err(panic) = &result {
-        let text = panic.downcast_ref::<&str>().copied().or_else(|| panic.downcast_ref().map(String::as_str));
-        tracing::error!(panic = text.unwrap_or("no text"), "an HTTP handler panicked");
+        tracing::error!(panic = panic_message(&**panic).unwrap_or("no text"), "an HTTP handler panicked");
     }
     result.ok()
 }

@@ -4,12 +4,12 @@
 //! an entry after it is. So the content of a received snapshot is held back until the leader has shown that it is committed, and the server
 //! counts as behind its leader meanwhile.
 use std::{
-    any::Any,
     io,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::Arc,
 };
 
+use proconsul_types::internal::panic_message;
 use tokio::time::Instant;
 
 use super::{Node, elapsed_ms};
@@ -62,7 +62,7 @@ impl Node {
         catch_unwind(AssertUnwindSafe(call)).unwrap_or_else(|panic| {
             Err(self.fail(io::Error::other(format!(
                 "the state machine panicked while applying the entries up to index {last_index}: {}; fix it, and start the server again",
-                panic_message(&*panic)
+                panic_message(&*panic).unwrap_or("no message")
             ))))
         })
     }
@@ -163,9 +163,4 @@ impl Node {
             self.disk.offload(Box::new(move || drop(image)));
         }
     }
-}
-
-fn panic_message(panic: &(dyn Any + Send)) -> &str {
-    let formatted = panic.downcast_ref::<String>().map(String::as_str);
-    formatted.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message")
 }
