@@ -239,7 +239,7 @@ async fn report_health(raft: &Raft, health: &HealthReporter) {
 
 async fn connect(addresses: &[&str]) -> Result<QueueClient> {
     let builder = Client::builder().servers(addresses).tls(certificates("client")).timeout(Duration::from_secs(10));
-    Ok(QueueClient::new(&builder.build().await?))
+    Ok(QueueClient::new(&builder.connect_timeout(Duration::from_secs(2)).build().await?))
 }
 
 #[tokio::main]

@@ -9,6 +9,8 @@ mod directory; // the choice of a server
 #[cfg(feature = "tokio")]
 mod forward; // requests of other callers
 #[cfg(feature = "tokio")]
+mod frozen; // a frozen majority beside a server that is not serving
+#[cfg(feature = "tokio")]
 mod leaving; // servers that leave
 #[cfg(feature = "tokio")]
 mod pool; // the pool of sessions
