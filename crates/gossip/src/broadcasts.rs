@@ -44,6 +44,11 @@ impl Broadcasts {
         self.queue.len()
     }
 
+    /// Returns true if a message with this subject is queued.
+    pub(crate) fn has_subject(&self, subject: &str) -> bool {
+        self.by_subject.contains_key(subject)
+    }
+
     /// Queues a message. It replaces any queued message with the same subject, which is outdated now.
     pub(crate) fn push(&mut self, subject: Option<Arc<str>>, message: Bytes, ticket: Option<Ticket>) {
         if let Some(outdated) = subject.as_ref().and_then(|subject| self.by_subject.get(subject)).copied() {

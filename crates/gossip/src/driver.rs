@@ -231,7 +231,7 @@ impl Pool {
             stop: watch::Sender::new(false),
         });
         let (events, receiver) = mpsc::channel(EVENTS_QUEUED_MAX);
-        let driver = Driver { shared: Arc::clone(&shared), events, snapshot };
+        let driver = Driver { shared: Arc::clone(&shared), events, snapshot, events_dropped: 0 };
         tokio::spawn(driver.run(ShutdownGuard { shared: Arc::clone(&shared) }));
         if !previous.alive.is_empty() {
             tokio::spawn(Arc::clone(&shared).rejoin(previous));
@@ -245,6 +245,8 @@ struct Driver {
     shared: Arc<PoolShared>,
     events: mpsc::Sender<Event>,
     snapshot: Option<SnapshotFile>,
+    /// The number of dropped user events at the last report.
+    events_dropped: u64,
 }
 
 impl Driver {
@@ -347,12 +349,22 @@ impl Driver {
         }
     }
 
-    /// Logs the gossip packets, streams and members that were rejected since the last report, one line for each sender and cause.
-    fn report(&self) {
+    /// Logs the gossip packets, streams and members that were rejected since the last report, one line for each sender and cause. One
+    /// further line counts the dropped user events.
+    fn report(&mut self) {
         let troubles = self.shared.serf.lock().report_troubles();
         for (Trouble { from, member, refusal, .. }, count) in troubles {
             let member = member.as_deref().unwrap_or("unknown");
             tracing::warn!(pool = self.shared.label, %from, member, count, "gossip refused: it {refusal}");
+        }
+        let dropped = self.shared.serf.lock().stats().events_dropped;
+        let count = dropped - std::mem::replace(&mut self.events_dropped, dropped);
+        if count > 0 {
+            tracing::warn!(
+                pool = self.shared.label,
+                count,
+                "user events were dropped: they came too late, or too many at once"
+            );
         }
     }
 }

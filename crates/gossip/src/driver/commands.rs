@@ -246,7 +246,7 @@ impl Pool {
     /// Sends a user event to all members.
     ///
     /// # Errors
-    /// The event is too long, or this member is shut down.
+    /// The event is too long, [too many earlier events](EventError::Backlog) are still being gossiped, or this member is shut down.
     pub fn fire_event(&self, name: &str, payload: &[u8], coalesce: bool) -> Result<(), EventError> {
         if self.0.shared.is_shut_down() {
             return Err(EventError::ShutDown);

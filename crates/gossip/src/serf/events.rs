@@ -4,7 +4,7 @@ use std::time::Instant;
 use bytes::Bytes;
 
 use super::{
-    Event, Serf,
+    Event, Serf, Status,
     messages::{EventBody, EventsAtTime, SerfKind, UserEvent},
     state::{EVENTS_PER_TIME_MAX, SerfState, TIMES_KEPT, encode},
 };
@@ -17,6 +17,16 @@ pub const EVENT_BYTES_PER_TIME_MAX: usize = 32 * 1024;
 const EVENT_BYTES_LIMIT: usize = 9 * 1024;
 
 impl SerfState {
+    /// Handles a user event that another member has gossiped. Returns true if it should be gossiped further.
+    pub(super) fn gossiped_event(&mut self, event: &UserEvent<'_>) -> bool {
+        // Events that are too old count as dropped only here. A push/pull exchange repeats the peer's whole ring buffer, in which an old
+        // event can stay indefinitely, so each exchange would count it again.
+        if event.l_time >= self.event_time_min && is_too_old(event.l_time, self.event_clock.time()) {
+            self.events_dropped += 1;
+        }
+        self.user_event(event)
+    }
+
     /// Delivers a user event unless it is a duplicate, too old, or over a limit. Returns true if it should be gossiped
     /// further.
     pub(super) fn user_event(&mut self, event: &UserEvent<'_>) -> bool {
@@ -31,10 +41,11 @@ impl SerfState {
         let body = EventBody { name: event.name.clone().into_owned(), payload: event.payload.to_vec() };
         let bytes =
             events.events.iter().chain([&body]).map(|event| event.name.len() + event.payload.len()).sum::<usize>();
-        if events.events.len() >= EVENTS_PER_TIME_MAX
-            || bytes > EVENT_BYTES_PER_TIME_MAX
-            || events.events.contains(&body)
-        {
+        if events.events.contains(&body) {
+            return false;
+        }
+        if events.events.len() >= EVENTS_PER_TIME_MAX || bytes > EVENT_BYTES_PER_TIME_MAX {
+            self.events_dropped += 1;
             return false;
         }
         let told =
@@ -43,6 +54,15 @@ impl SerfState {
         self.events_taken += 1;
         self.events.push_back(told);
         true
+    }
+
+    /// Returns true if a new event with this Lamport time would make an earlier event of this member [too old](is_too_old) while that event
+    /// is still being gossiped. The queue sends its newest messages first, so the other members would drop the earlier event.
+    fn would_expire_queued_event(&self, time: u64) -> bool {
+        let expiring = time.checked_sub(TIMES_KEPT as u64);
+        // The queue of a member that is alone never drains, and there is nobody who could miss an event.
+        expiring.is_some_and(|expiring| self.event_queue.has_subject(&expiring.to_string()))
+            && self.with_status(Status::Alive).nth(1).is_some()
     }
 }
 
@@ -73,6 +93,9 @@ pub enum EventError {
     /// The message does not fit a gossip packet, which has room for this many bytes.
     #[error("encoded user event exceeds the {0} bytes that fit a gossip packet; shorten it, or raise packet_bytes_max")]
     Packet(usize),
+    /// This member fires events faster than it can gossip them. Fire the event again later.
+    #[error("user events are fired faster than they can be gossiped; try again later")]
+    Backlog,
     /// This member is shut down.
     #[error("this member is shut down")]
     ShutDown,
@@ -83,7 +106,7 @@ impl Serf {
     /// several events with the same name.
     ///
     /// # Errors
-    /// It is too long.
+    /// The event is too long, or [too many earlier events](EventError::Backlog) are still being gossiped.
     pub fn fire_event(&mut self, name: &str, payload: &[u8], coalesce: bool, now: Instant) -> Result<(), EventError> {
         let state = &mut self.list.delegate;
         let (length, bytes_max) = (name.len() + payload.len(), state.config.event_bytes_max);
@@ -102,9 +125,13 @@ impl Serf {
         if message.len() > state.broadcast_bytes_max {
             return Err(EventError::Packet(state.broadcast_bytes_max));
         }
+        if state.would_expire_queued_event(time) {
+            return Err(EventError::Backlog);
+        }
         state.event_clock.tick();
         state.user_event(&event);
-        state.event_queue.push(None, message.into(), None);
+        // The Lamport time is the message's subject, by which `would_expire_queued_event` finds it.
+        state.event_queue.push(Some(time.to_string().into()), message.into(), None);
         self.settle(now);
         Ok(())
     }

@@ -87,6 +87,7 @@ impl Serf {
             messages: self.list.counts(),
             changes: state.changes,
             events: state.events_taken,
+            events_dropped: state.events_dropped,
             queries: state.queries_taken,
         }
     }
@@ -132,6 +133,9 @@ pub struct Stats {
     pub changes: [u64; 5],
     /// User events accepted since the start.
     pub events: u64,
+    /// User events dropped since the start, because they came too late or too many had the same Lamport time. An event counts each time
+    /// that it arrives, and a late one may be a duplicate of an event that was delivered.
+    pub events_dropped: u64,
     /// Queries accepted since the start.
     pub queries: u64,
 }

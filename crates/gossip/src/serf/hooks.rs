@@ -45,7 +45,7 @@ impl Delegate for SerfState {
             }
             Some(SerfKind::UserEvent) => {
                 let Ok(event) = decode::<UserEvent<'_>>(body) else { return };
-                (self.user_event(&event), |state| &mut state.event_queue)
+                (self.gossiped_event(&event), |state| &mut state.event_queue)
             }
             Some(SerfKind::Query) => {
                 let Ok(query) = decode::<messages::QueryMessage<'_>>(body) else { return };

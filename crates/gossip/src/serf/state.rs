@@ -90,6 +90,7 @@ pub(crate) struct SerfState {
     /// Number of member changes of each kind since the start, in the order of the variants of [`MemberChange`].
     pub(super) changes: [u64; 5],
     pub(super) events_taken: u64,
+    pub(super) events_dropped: u64,
     pub(super) queries_taken: u64,
     /// Distance by which the last probe has moved this member's network coordinate, until it is collected as a sample for the metrics.
     pub(super) adjustment: Option<Duration>,
@@ -132,6 +133,7 @@ impl SerfState {
             vivaldi: Vivaldi::new(),
             changes: [0; 5],
             events_taken: 0,
+            events_dropped: 0,
             queries_taken: 0,
             adjustment: None,
             direct: Vec::new(),

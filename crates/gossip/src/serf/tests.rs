@@ -42,6 +42,21 @@ fn remembered_events_fit_in_an_exchange_of_states() {
 }
 
 #[test]
+fn events_that_are_late_or_over_a_limit_count_as_dropped() {
+    let now = Instant::now();
+    let mut serf = serf(Config::lan(), now);
+    let event = |l_time, number: u16| {
+        encode(SerfKind::UserEvent, &UserEvent { l_time, name: number.to_string().into(), ..UserEvent::default() })
+    };
+    take(&mut serf, [event(1000, 0), event(1000, 0), event(489, 0)], now);
+    assert_eq!((serf.stats().events, serf.stats().events_dropped), (2, 0), "a duplicate is no loss");
+    take(&mut serf, [event(488, 0)], now);
+    assert_eq!(serf.stats().events_dropped, 1);
+    take(&mut serf, (0..=256).map(|number| event(1001, number)), now);
+    assert_eq!(serf.stats().events_dropped, 2);
+}
+
+#[test]
 fn failed_members_make_room_for_new_ones() {
     let mut now = Instant::now();
     let mut serf = serf(Config { members_max: 8, ..Config::lan() }, now);

@@ -71,6 +71,30 @@ fn an_event_reaches_every_member_once() {
 }
 
 #[test]
+fn every_accepted_event_of_a_burst_reaches_the_other_members() {
+    let mut pool = pool_of(3, config);
+    let fire = |pool: &mut Pool| pool.with(0, |serf, now| serf.fire_event("deploy", b"v7", false, now));
+    for burst in 0..2 {
+        let accepted = (0..2000).filter(|_| fire(&mut pool).is_ok()).count();
+        assert_eq!(fire(&mut pool), Err(EventError::Backlog));
+        pool.run(MINUTE);
+        for at in 0..3 {
+            let received = events(&mut pool, at).iter().filter(|event| matches!(event, Event::User { .. })).count();
+            assert_eq!(received, accepted, "member {at}, burst {burst}");
+        }
+        assert_eq!(accepted, 512, "burst {burst}");
+    }
+}
+
+#[test]
+fn a_member_that_is_alone_accepts_any_number_of_events() {
+    let mut pool = pool_of(1, config);
+    for _ in 0..2000 {
+        pool.with(0, |serf, now| serf.fire_event("deploy", b"v7", false, now)).unwrap();
+    }
+}
+
+#[test]
 fn a_member_without_news_wakes_only_for_its_probes_and_gossips_again_within_one_round() {
     let mut pool = pool_of(3, config);
     let mut wakeups = BTreeSet::new();
