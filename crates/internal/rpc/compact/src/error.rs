@@ -12,7 +12,10 @@ const WIDE_IN_BUFFER: [&str; 2] = ["128 is not supported", "128, expected any va
 /// The `expecting` texts of the visitors of `String`, `&str`, `serde_json`'s object keys and `Vec`.
 ///
 /// An error with such a text comes from a type that may want JSON's form of a value: a string for a numeric map key, or a list for bytes.
-const JSON_FORMS: [&str; 4] = ["a string", "a borrowed string", "a string key", "a sequence"];
+const JSON_FORMS: [&str; 4] = ["a string", "a borrowed string", JSON_VALUE_KEY, "a sequence"];
+
+/// The `expecting` text with which a `serde_json::Value` reads the first key of an object.
+const JSON_VALUE_KEY: &str = "a string key";
 
 /// An [`EncodeError`] within the encoder. It is one pointer, so that the result of each field stays in a register.
 #[derive(Debug, thiserror::Error)]
@@ -167,6 +170,8 @@ pub(crate) struct Refusals {
     ///
     /// It shows that numeric map keys may have to be passed as strings.
     pub(crate) scalar_kinds: u8,
+    /// As `scalar_kinds`, without the map keys that a `serde_json::Value` has rejected. The remaining visitors may parse a string.
+    pub(crate) parsable_kinds: u8,
     /// A visitor has rejected a non-negative number that it got as a signed integer. It may implement only `visit_u64`, which is what
     /// `serde_json` would call.
     pub(crate) signed: bool,
@@ -232,7 +237,10 @@ impl serde::de::Error for DecodeError {
             Unexpected::Bytes(_) => noted.bytes += 1,
             _ if scalar_kind(found) != 0 => {
                 noted.signed |= matches!(found, Unexpected::Signed(0..));
-                noted.scalar_kinds |= if is_json_form(expected) { scalar_kind(found) } else { 0 };
+                if is_json_form(expected) {
+                    noted.scalar_kinds |= scalar_kind(found);
+                    noted.parsable_kinds |= if expected.to_string() == JSON_VALUE_KEY { 0 } else { scalar_kind(found) };
+                }
             }
             Unexpected::Char(UNFIT) => noted.unfit_for_other |= !is_json_form(expected),
             _ => {}

@@ -145,13 +145,15 @@ impl<'a, 'de> Entries<'a, 'de> {
     /// Rewinds to `start`, so that the visitor gets the current map entry a second time. With `None`, ends that second reading.
     ///
     /// The repetition is a test: a map accepts it, but a struct that has taken a numeric key for a field's position reports a duplicate
-    /// field.
+    /// field. With [`repeats_keys_as_text`](super::passes::Hints::repeats_keys_as_text), the key is a string the second time.
     ///
     /// Entries within a repeated entry are read only once, so that the work does not double with each level of nesting.
     #[cold]
     fn repeat(&mut self, start: Option<&'de [u8]>) {
         self.is_repeating = start.is_some();
-        self.decoder.key_form = if self.is_repeating { KeyForm::AsSent } else { KeyForm::Twice };
+        let hints = self.decoder.hints;
+        let second_form = if hints.repeats_keys_as_text { KeyForm::Text } else { KeyForm::AsSent };
+        self.decoder.key_form = if self.is_repeating { second_form } else { hints.key_form };
         if let Some(start) = start {
             self.decoder.reader.rest = start;
             self.left += 1;

@@ -72,10 +72,14 @@ impl Decoder<'_> {
         if !is_scalar(self.reader.rest) {
             return Ok(Key::Unread);
         }
-        let Some(offset) = self.offered(self.position(), self.hints.offers.keys.as_deref()) else {
+        let offered = self.offered(self.position(), self.hints.offers.keys.as_deref());
+        let Some(offset) = offered.filter(|_| self.key_form != KeyForm::Text) else {
             return self.key_as_text().map(Key::Text);
         };
         self.seen().keys.push(offset);
+        if self.hints.repeats_keys_as_text {
+            self.repeat_from = Some(self.reader.rest);
+        }
         if self.hints.unfit.binary_search(&offset).is_ok() {
             return self.reader.skip(1).map(|()| Key::Unfit);
         }

@@ -66,6 +66,10 @@ pub(super) type StructVisitor = (usize, &'static str);
 pub(super) struct Hints {
     pub(super) offers: Offers,
     pub(super) key_form: KeyForm,
+    /// A test: a map entry whose key is a number or a bool is passed a second time, with the key as a string.
+    ///
+    /// A type that reads its keys in both forms accepts that. Two variants of an untagged enum that each read one form both reject it.
+    pub(super) repeats_keys_as_text: bool,
     /// The byte strings and map keys at these ascending offsets are replaced by [`UNFIT`](crate::error::UNFIT), a `char` that their readers
     /// reject. The resulting errors say what each reader expects.
     pub(super) unfit: Vec<usize>,
@@ -96,6 +100,7 @@ pub(super) struct Hints {
 pub(super) static NO_HINTS: Hints = Hints {
     offers: Offers { bytes: None, keys: None, direct: Vec::new(), ignored_marks: Vec::new() },
     key_form: KeyForm::AsSent,
+    repeats_keys_as_text: false,
     unfit: Vec::new(),
     spoils_utf8: false,
     empties_blobs: false,
@@ -122,6 +127,8 @@ pub(super) enum KeyForm {
     /// A test: an unsigned map key is passed as an `i64`. An error about a non-negative signed number then points to a key, because other
     /// non-negative numbers are passed as `u64`.
     Signed,
+    /// The key is passed as a string, as in the second reading of an entry for [`Hints::repeats_keys_as_text`].
+    Text,
 }
 
 /// What one attempt to decode a message has observed: the values that the type may have misread, and the errors that its visitors created.
@@ -419,12 +426,25 @@ impl<T: DeserializeOwned> Passes<'_, T> {
             let as_text = self.run(Hints { offers, ..hints.clone() });
             let baseline = as_text.result.as_ref().ok().map(view);
             let parsed = baseline.and_then(|baseline| compare(self.message, baseline, None, &seen.keys));
-            // Prefer the result with string keys if it has every key too, or if the result with numeric keys lacks some other field.
-            if parsed.as_ref().is_some_and(|it| it.confirmed == seen.keys && (it.is_equal || !is_equal))
-                || baseline.is_some()
-                    && !is_equal
-                    && !compare(self.message, view(value), baseline, &[]).is_some_and(|it| it.is_consistent)
+            let with_every_key = parsed.as_ref().filter(|it| it.confirmed == seen.keys);
+            // Prefer the result with string keys if only the result with numeric keys lacks some other field.
+            if !is_equal
+                && baseline.is_some()
+                && (with_every_key.is_some_and(|it| it.is_equal)
+                    || !compare(self.message, view(value), baseline, &[]).is_some_and(|it| it.is_consistent))
             {
+                pass = as_text;
+                continue;
+            }
+            // Both results match the message. That is harmless if one type reads the keys in both forms. But if two variants of an untagged
+            // enum have read them, nothing shows which variant was sent.
+            if with_every_key.is_some_and(|it| it.is_equal == is_equal) {
+                let in_both_forms = self.run(Hints { repeats_keys_as_text: true, ..hints.clone() }).result.ok();
+                let kept = in_both_forms.and_then(|value| compare(self.message, view(&value), None, &seen.keys));
+                let ambiguous = without(&seen.keys, &kept.map(|it| it.confirmed).unwrap_or_default());
+                if !ambiguous.is_empty() {
+                    return self.failed(Cause::MixedKeys, ambiguous, pass);
+                }
                 pass = as_text;
                 continue;
             }
@@ -479,6 +499,22 @@ impl<T: DeserializeOwned> Passes<'_, T> {
         probe.result.is_err() || probe.seen.refusals.scalar_kinds & probe.seen.key_kinds != 0
     }
 
+    /// Returns true if an untagged enum has accepted numeric map keys in one variant, and has a later variant that accepts them as strings.
+    ///
+    /// That variant may parse the strings, and may be the variant that was sent. A `serde_json::Value` does not count, because it is the
+    /// usual last variant for anything unknown.
+    fn has_variant_for_string_keys(&self, pass: &Pass<T>) -> bool {
+        if pass.seen.keys.is_empty() {
+            return false;
+        }
+        let offers = Offers { keys: Some(Vec::new()), ..pass.hints.offers.clone() };
+        self.run(Hints { offers, ..pass.hints.clone() }).result.is_ok() && {
+            // The first variant now rejects a key that is a string, so that the later variant gets the map and rejects a number.
+            let probe = self.run(Hints { key_form: KeyForm::Signed, repeats_keys_as_text: true, ..pass.hints.clone() });
+            probe.seen.refusals.parsable_kinds & probe.seen.key_kinds != 0
+        }
+    }
+
     /// Returns true if a long byte string was rejected by a type that would accept a list of numbers, such as `Vec<u8>` in an untagged
     /// enum.
     fn has_refused_blob(&self, pass: &Pass<T>) -> bool {
@@ -499,13 +535,14 @@ impl<T: DeserializeOwned> Passes<'_, T> {
         result.is_ok() && !seen.refusals.unfit_for_other
     }
 
-    /// Decodes again with all numeric map keys as strings, if a visitor has rejected such a key. Fails instead if another visitor may need
-    /// a key as a number.
+    /// Decodes again with all numeric map keys as strings, if a visitor has rejected such a key. Fails instead if one visitor may need a key
+    /// as a number and another as a string.
     fn with_wanted_keys(&self, mut pass: Pass<T>) -> Pass<T> {
-        if !self.has_refused_key(&pass) {
+        let is_refused = self.has_refused_key(&pass);
+        if !is_refused && !self.has_variant_for_string_keys(&pass) {
             return pass;
         }
-        if !self.wants_only_json(&pass.hints, &pass.seen.keys) {
+        if !is_refused || !self.wants_only_json(&pass.hints, &pass.seen.keys) {
             return self.failed(Cause::MixedKeys, pass.seen.keys.clone(), pass);
         }
         pass.hints.offers.keys = Some(Vec::new());

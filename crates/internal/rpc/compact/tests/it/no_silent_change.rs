@@ -1,11 +1,18 @@
 //! A value that its reader would take for another one arrives exactly, or its message fails with the field and a remedy.
-use std::{collections::BTreeMap, fmt::Debug, net::SocketAddr};
+use std::{
+    collections::BTreeMap,
+    fmt::{self, Debug},
+    net::SocketAddr,
+};
 
 use bytes::Bytes;
 use bytesize::ByteSize;
 use proconsul_compact::{DecodeError, EncodeVerdict, decode, decode_verified};
 use proconsul_msgpack::{GoStr, Time};
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned};
+use serde::{
+    Deserialize, Deserializer, Serialize, Serializer,
+    de::{DeserializeOwned, Error, Visitor},
+};
 use serde_json::{Value, json};
 
 use crate::{BUDGET, converted, lossy::*, outcome_of, verified};
@@ -62,20 +69,72 @@ fn a_json_value_gets_the_text_of_a_size_beside_a_size_that_stays_exact() {
     assert_eq!(by_name::<Value>(&keyed).unwrap(), json!(keyed));
 }
 
+/// Reads a number, or its digits, without creating an error for either.
+struct NumberOrText;
+
+impl Visitor<'_> for NumberOrText {
+    type Value = u64;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a number or its digits")
+    }
+
+    fn visit_u64<E>(self, number: u64) -> Result<u64, E> {
+        Ok(number)
+    }
+
+    fn visit_str<E: Error>(self, digits: &str) -> Result<u64, E> {
+        digits.parse().map_err(E::custom)
+    }
+}
+
 #[test]
-fn keys_that_two_variants_read_in_different_ways_select_jsons_variant_or_fail() {
-    const REMEDY: &str = "read a map's keys as the type that they were sent as";
-    type Both = Plain<Either<ParsedKeys, Ports>>;
-    let parsed = || Plain { value: Either::First(ParsedKeys(ports())) };
-    assert_eq!(converted::<Both>(&parsed()).unwrap(), parsed());
-    assert_fails(by_name::<Both>(&parsed()), ".value", REMEDY);
+fn keys_that_two_variants_read_in_different_ways_fail() {
+    const REMEDY: &str = "give the enum a tag";
+    #[track_caller]
+    fn check<T: Debug + Serialize + DeserializeOwned>(sent: T, field: &str) {
+        assert_fails(by_name::<T>(&sent), field, REMEDY);
+        assert_fails(converted::<T>(&sent), field, REMEDY);
+    }
+    let parsed = || ParsedKeys(ports());
+    check(Plain { value: Either::<Ports, _>::Second(parsed()) }, ".value");
+    check(Plain { value: Either::<_, ParsedKeys>::First(ports()) }, ".value");
+    check(Plain { value: Either::<_, Ports>::First(parsed()) }, ".value");
+    check(Plain { value: Either::<ParsedKeys, _>::Second(ports()) }, ".value");
+    check((tagged(ports()), Plain { value: Either::<_, Ports>::First(parsed()) }), "[1].value");
+}
 
-    let beside_numbers: (_, Both) = (tagged(ports()), parsed());
-    assert_fails(converted::<(Tagged<Ports>, Both)>(&beside_numbers), "[1].value", REMEDY);
-    assert_fails(by_name::<(Tagged<Ports>, Both)>(&beside_numbers), "[1].value", REMEDY);
+#[test]
+fn numeric_keys_arrive_in_a_type_that_also_parses_them_and_before_a_json_value() {
+    #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+    #[serde(from = "Either<u16, String>")]
+    struct Port(u16);
 
-    let after_numbers = Either::<Ports, _>::Second(ParsedKeys(ports()));
-    assert_eq!(converted(&after_numbers).ok(), Some(after_numbers));
+    impl From<Either<u16, String>> for Port {
+        fn from(port: Either<u16, String>) -> Self {
+            match port {
+                Either::First(number) => Self(number),
+                Either::Second(digits) => Self(digits.parse().unwrap()),
+            }
+        }
+    }
+    #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+    struct Id(u64);
+
+    impl<'de> Deserialize<'de> for Id {
+        fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+            from.deserialize_any(NumberOrText).map(Self)
+        }
+    }
+    #[track_caller]
+    fn check<T: Debug + PartialEq + Serialize + DeserializeOwned>(sent: T) {
+        assert_eq!(converted::<T>(&sent).unwrap(), sent);
+        assert_eq!(by_name::<T>(&sent).unwrap(), sent);
+    }
+    check(tagged(BTreeMap::from([(Port(80), Either::<String, u8>::Second(1)), (Port(443), Either::Second(2))])));
+    check(flat(BTreeMap::from([(Id(1), 1), (Id(u64::MAX), 1)])));
+    check(Either::<_, Value>::First(Ports::from([(80, 1), (443, 2)])));
+    check(Untagged::Has(Plain { value: ports() }));
 }
 
 #[test]
