@@ -62,7 +62,7 @@ impl Incoming {
     /// Decodes the argument of a net/rpc call. `T` may be a struct with only the fields that you need, such as the token of a Go client,
     /// which cannot send metadata. Returns `None` for gRPC, and if the argument does not decode as `T`.
     ///
-    /// It also returns `None` if `T` would misread a time or a size, because it has that field under `tag`, `untagged`
+    /// It also returns `None` if `T` could misread a time or a size, because it has that field under `tag`, `untagged`
     /// or `flatten` and the handler does not. A layer that authorizes calls should deny a call that it cannot read.
     ///
     /// A layer that has the argument could forward the call to another server. So if the layers read the argument, wait for something and

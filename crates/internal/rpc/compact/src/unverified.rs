@@ -15,7 +15,6 @@ use crate::{
     error::Cause,
     exact::lacks_readable,
     marker as m, places,
-    reader::Head,
 };
 
 /// The encoding of `[[true]]`, which is substituted for a value to test whether the target type interprets that value.
@@ -129,7 +128,7 @@ fn misread(message: &Opened<'_>, parts: &[Alternative<'_>]) -> DecodeError {
 /// `offers` is [`offers_to`](crate::offers_to) for the second type, and reports how the values are presented to that type.
 ///
 /// # Errors
-/// As [`decode_verified`](crate::decode_verified). It also fails if `T` would misread a binary value because serde buffers it (as for a
+/// As [`decode_verified`](crate::decode_verified). It also fails if `T` interprets a binary value that serde has buffered (as for a
 /// flattened field), while the second type reads it directly.
 pub fn decode_like<T: DeserializeOwned>(
     message: &[u8],
@@ -144,19 +143,18 @@ pub fn decode_like<T: DeserializeOwned>(
     if result.is_err() || !(0..buffered_at.len()).any(is_doubtful) {
         return result;
     }
-    // Serde has buffered some binary values, and its buffer claims to be human-readable, so `T` may have misread them. That is harmless if
-    // `T` ignores such a value, or accepts both its binary and its text form. To test this, decode again with the text or a dummy in place
-    // of each such value, and require that `T` behaves alike.
-    let is_text = |mut value: &[u8]| matches!(Head::read(&mut value), Ok(Head::Str(_)));
-    let mut replaced = opened.alternatives.clone();
+    // Serde has buffered some binary values, and its buffer claims to be human-readable, so `T` may have misread them. Even a type that
+    // accepts both a text and a number may read the number in another unit there. So `T` must not interpret such a value at all: decode
+    // again with a dummy in its place, and require that `T` behaves alike.
+    let (mut replaced, mut doubtful) = (opened.alternatives.clone(), Vec::new());
     for (_, part) in replaced.iter_mut().enumerate().filter(|(index, _)| is_doubtful(*index)) {
-        let readable = &opened.value[part.place.clone()];
-        part.binary = if is_text(readable) && !is_text(part.binary) { readable } else { UNFIT_PART };
+        part.binary = UNFIT_PART;
+        doubtful.push(part.clone());
     }
     let probe = read(&replaced);
     if probe.result.is_ok() && probe.refusals.trace == refusals.trace {
         result
     } else {
-        Err(Cause::BinaryInBuffer.into())
+        Err(misread(&opened, &doubtful))
     }
 }

@@ -255,7 +255,7 @@ fn a_layer_that_flattens_a_field_gets_the_handlers_value_or_none() {
     assert_eq!(by_layer::<_, Flat<Millis>>(Millis(1500)), None);
     assert_eq!(by_layer::<_, Flat<Stamp>>(Stamp(Duration::from_millis(1500))), None);
     assert_eq!(by_layer::<_, Flat<Keep>>(SIZE), None);
-    assert_eq!(by_layer(SIZE), Some(flat(SIZE)));
+    assert_eq!(by_layer::<_, Flat<ByteSize>>(SIZE), None);
     // These types ignore the time, or do not interpret it.
     assert_eq!(by_layer(Plain { value: Millis(1500) }), Some(flat(Limits::default())));
     assert_eq!(by_layer(Millis(1500)), Some(json!(tagged(1500))));

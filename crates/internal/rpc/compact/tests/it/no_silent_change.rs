@@ -7,7 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use bytesize::ByteSize;
-use proconsul_compact::{DecodeError, EncodeVerdict, decode, decode_verified};
+use proconsul_compact::{DecodeError, EncodeVerdict, decode, decode_like, decode_verified, offers_to, settle};
 use proconsul_msgpack::{GoStr, Time};
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
@@ -67,6 +67,32 @@ fn a_json_value_gets_the_text_of_a_size_beside_a_size_that_stays_exact() {
     assert!(rows == vec![tagged((SIZE, text())); 2000]);
     let keyed = tagged(BTreeMap::from([(SIZE, SIZE)]));
     assert_eq!(by_name::<Value>(&keyed).unwrap(), json!(keyed));
+}
+
+#[test]
+fn a_layer_does_not_read_a_binary_number_in_another_unit() {
+    /// Its binary representation is in milliseconds. Readable formats have a text, or a number of seconds.
+    #[derive(Debug, PartialEq)]
+    struct Timeout(u64);
+
+    impl Serialize for Timeout {
+        fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+            if to.is_human_readable() { to.collect_str(&(self.0 / 1000)) } else { self.0.serialize(to) }
+        }
+    }
+
+    impl<'de> Deserialize<'de> for Timeout {
+        fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+            if !from.is_human_readable() {
+                return u64::deserialize(from).map(Self);
+            }
+            from.deserialize_any(NumberOrText).map(|seconds| Self(1000 * seconds))
+        }
+    }
+    let request = settle::<Plain<Timeout>>(&verified(&Plain { value: Timeout(1500) }), BUDGET).unwrap().unwrap();
+    let handler = offers_to::<Plain<Timeout>>;
+    assert_fails(decode_like::<Flat<Timeout>>(&request, BUDGET, handler), ".value", "the sender's type");
+    assert_eq!(decode_like(&request, BUDGET, handler).ok(), Some(Plain { value: Timeout(1500) }));
 }
 
 /// Reads a number, or its digits, without creating an error for either.
