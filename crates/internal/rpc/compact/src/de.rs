@@ -572,8 +572,11 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
 
     /// Reads a key as any value, because a flattened map may have keys of any type. Reads an enum's tag only as a string, because serde
     /// would take a number for the position of a variant.
+    ///
+    /// A short list is passed on too, so that the visitor's own error shows that it has expected a tag.
     fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        if self.is_at_key() { self.deserialize_any(visitor) } else { self.deserialize_str(visitor) }
+        let is_list = matches!(self.reader.rest, [m::FIXLIST..m::FIXSTR, ..]);
+        if self.is_at_key() || is_list { self.deserialize_any(visitor) } else { self.deserialize_str(visitor) }
     }
 
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {

@@ -17,6 +17,9 @@ const JSON_FORMS: [&str; 4] = ["a string", "a borrowed string", JSON_VALUE_KEY, 
 /// The `expecting` text with which a `serde_json::Value` reads the first key of an object.
 const JSON_VALUE_KEY: &str = "a string key";
 
+/// The `expecting` text with which serde reads the tag of an internally tagged enum.
+const TAG: &str = "variant identifier";
+
 /// An [`EncodeError`] within the encoder. It is one pointer, so that the result of each field stays in a register.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
@@ -182,6 +185,8 @@ pub(crate) struct Refusals {
     ///
     /// So JSON's form of the replaced value would not suit that visitor.
     pub(crate) unfit_for_other: bool,
+    /// An internally tagged enum has got a list as its tag.
+    pub(crate) list_as_tag: bool,
 }
 
 thread_local! {
@@ -235,6 +240,7 @@ impl serde::de::Error for DecodeError {
         let mut noted = Refusals::so_far();
         match found {
             Unexpected::Bytes(_) => noted.bytes += 1,
+            Unexpected::Seq => noted.list_as_tag |= expected.to_string() == TAG,
             _ if scalar_kind(found) != 0 => {
                 noted.signed |= matches!(found, Unexpected::Signed(0..));
                 if is_json_form(expected) {

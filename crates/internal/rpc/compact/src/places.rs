@@ -2,6 +2,8 @@
 //!
 //! Under `tag`, `untagged` and `flatten`, serde buffers its input, and its errors do not say which value has failed. Such an error gets its
 //! path here.
+use std::{collections::BTreeMap, ops::Range};
+
 use proconsul_msgpack::{DEPTH_MAX, internal::PathStep};
 
 use crate::{
@@ -20,13 +22,29 @@ const LISTED_FIELDS_MAX: usize = 4;
 /// assumed to be read by the same Rust type.
 ///
 /// In a list or a map of more than 32 elements, which cannot be a tuple, the index or key is not hashed. So `[0].id` and `[1].id` get the
-/// same hash, unless the two structs have different sets of fields.
-pub(crate) fn fields(message: &Opened<'_>, offsets: &[usize]) -> Vec<u64> {
+/// same hash, unless the two structs have different sets of fields, or different tags. `tags` has the ascending offsets of the strings that
+/// select a variant of an enum.
+pub(crate) fn fields(message: &Opened<'_>, offsets: &[usize], tags: &[usize]) -> Vec<u64> {
     let mut fields = Vec::with_capacity(offsets.len());
-    visit(message, offsets, &mut |_, field| fields.push(field));
+    visit(message, offsets, tags, &mut |_, field, _| fields.push(field));
     // A peer can send an offset at which no value begins.
     fields.resize(offsets.len(), 0);
     fields
+}
+
+/// Returns the byte ranges of the strings that may be the tags of enums around the values at these ascending offsets, grouped by field.
+///
+/// serde writes a tag before the variant's fields, in the same struct or map. A field whose string is the same in all elements of a list is
+/// left out, because it cannot distinguish them.
+pub(crate) fn possible_tags(message: &Opened<'_>, offsets: &[usize]) -> Vec<Vec<Range<usize>>> {
+    let mut fields = BTreeMap::<_, Vec<_>>::new();
+    visit(message, offsets, &[], &mut |_, _, earlier| {
+        earlier.iter().for_each(|(field, place)| fields.entry(*field).or_default().push(place.clone()));
+    });
+    let varies = |places: &Vec<Range<usize>>| {
+        places.array_windows().any(|[one, next]| message.value[one.clone()] != message.value[next.clone()])
+    };
+    fields.into_values().filter(varies).collect()
 }
 
 /// Returns an error for a cause that applies to at least one of the values at these offsets in the message.
@@ -38,14 +56,16 @@ pub(crate) fn error(cause: Cause, message: &Opened<'_>, mut offsets: Vec<usize>)
     offsets.sort_unstable();
     offsets.dedup();
     let (mut listed_fields, mut listed) = (Vec::new(), Vec::new());
-    for (field, offset) in fields(message, &offsets).into_iter().zip(offsets).rev() {
+    for (field, offset) in fields(message, &offsets, &[]).into_iter().zip(offsets).rev() {
         if listed.len() < LISTED_FIELDS_MAX && !listed_fields.contains(&field) {
             listed_fields.push(field);
             listed.insert(0, offset);
         }
     }
     let mut paths = Vec::new();
-    visit(message, &listed, &mut |steps, _| paths.push(steps.iter().map(ToString::to_string).collect::<String>()));
+    visit(message, &listed, &[], &mut |steps, _, _| {
+        paths.push(steps.iter().map(ToString::to_string).collect::<String>())
+    });
     let path = paths.pop().unwrap_or_default();
     if paths.is_empty() {
         return DecodeError::at_path(cause, path);
@@ -57,11 +77,18 @@ pub(crate) fn error(cause: Cause, message: &Opened<'_>, mut offsets: Vec<usize>)
     )
 }
 
-/// Walks the message, and calls `found` for the value at each of these ascending offsets. The arguments are the value's path, such as
-/// `.items[3].count`, and a hash that identifies its field.
-fn visit(message: &Opened<'_>, wanted: &[usize], found: &mut dyn FnMut(&[PathStep<'_>], u64)) {
+/// A string in a struct or a short map: the hash that identifies its field, and its byte range in the encoded value.
+type StringField = (u64, Range<usize>);
+
+/// Receives a value's path, such as `.items[3].count`, a hash that identifies its field, and the strings that precede the value in the
+/// structs and maps around it. Each string is passed only once, with the first value that follows it.
+type Found<'f> = &'f mut dyn FnMut(&[PathStep<'_>], u64, &[StringField]);
+
+/// Walks the message, and calls `found` for the value at each of the ascending offsets `wanted`. `tags` is as for [`fields`].
+fn visit(message: &Opened<'_>, wanted: &[usize], tags: &[usize], found: Found<'_>) {
     if let Ok(reader) = Reader::new(message.value, message.table, &mut Budget::of_reply(usize::MAX)) {
-        Walk { reader, value_bytes: message.value.len(), wanted, steps: Vec::new(), found }.value(0);
+        let (steps, strings) = Default::default();
+        Walk { reader, value_bytes: message.value.len(), wanted, tags, steps, strings, found }.value(0);
     }
 }
 
@@ -70,17 +97,26 @@ struct Walk<'a> {
     value_bytes: usize,
     /// The ascending offsets, in the encoded value, of the values whose paths are still to be reported.
     wanted: &'a [usize],
+    tags: &'a [usize],
     steps: Vec<PathStep<'a>>,
-    found: &'a mut dyn FnMut(&[PathStep<'_>], u64),
+    /// The strings in the enclosing structs and maps that were read since the last reported value.
+    strings: Vec<StringField>,
+    found: Found<'a>,
 }
 
 impl Walk<'_> {
+    fn offset(&self) -> usize {
+        self.value_bytes - self.reader.rest.len()
+    }
+
     /// Reads one value and its children, and reports those at wanted offsets. `field` is the hash that identifies the value's field.
     ///
     /// Returns `None` to stop the traversal, when no wanted offset is left or a value is malformed.
-    fn value(&mut self, field: u64) -> Option<()> {
-        if *self.wanted.first()? == self.value_bytes - self.reader.rest.len() {
-            (self.found)(&self.steps, field);
+    fn value(&mut self, mut field: u64) -> Option<()> {
+        let start = self.offset();
+        if *self.wanted.first()? == start {
+            (self.found)(&self.steps, field, &self.strings);
+            self.strings.clear();
             self.wanted.split_off_first();
         }
         let head = self.reader.head().ok().filter(|_| self.steps.len() <= DEPTH_MAX.into())?;
@@ -100,9 +136,20 @@ impl Walk<'_> {
                 key = &entry[..(entry.len() - self.reader.rest.len()).min(HASHED_NAME_BYTES_MAX)];
             }
             let step = (shape.is_some() || count <= FIXED_ELEMENTS_MAX).then_some((shape, position, key));
-            self.value(hash((field, step)))?;
+            let (inner, offset, wanted) = (hash((field, step)), self.offset(), self.wanted.len());
+            let inner_head = Head::read(&mut { self.reader.rest });
+            self.value(inner)?;
+            let is_named = step.is_some() && !matches!(head, Head::List(_));
+            match inner_head {
+                Ok(Head::Str(tag)) if self.tags.binary_search(&offset).is_ok() => field = hash((field, tag)),
+                Ok(Head::Str(_)) if is_named && self.wanted.len() == wanted => {
+                    self.strings.push((inner, offset..self.offset()));
+                }
+                _ => {}
+            }
             self.steps.pop();
         }
+        self.strings.truncate(self.strings.partition_point(|(_, place)| place.start < start));
         Some(())
     }
 }

@@ -77,8 +77,8 @@ pub fn decode<T: DeserializeOwned>(message: &[u8], budget: Budget) -> Result<T, 
     let refusals =
         |more: &[Alternative<'_>]| Some(read_with(more)).filter(|it| it.result.is_ok()).map(|it| it.refusals.count);
     let with_texts = refusals(&[]);
-    let interpreted =
-        interpreted_parts(&message, buffered, |unfit| with_texts.is_some() && refusals(unfit) == with_texts)?;
+    let is_unnoticed = |unfit: &[_]| with_texts.is_some() && refusals(unfit) == with_texts;
+    let interpreted = interpreted_parts(&message, buffered, is_unnoticed, |unfit| read(unfit).refusals.list_as_tag)?;
     let exact = read_with(&interpreted);
     if exact.result.is_ok() && with_texts.is_some_and(|count| count != exact.refusals.count) {
         return Err(misread(&message, &interpreted));
@@ -89,11 +89,13 @@ pub fn decode<T: DeserializeOwned>(message: &[u8], budget: Budget) -> Result<T, 
 /// Returns the message's values, among `parts`, that are decoded into a specific type such as `ByteSize`. The other values are ignored, or
 /// go to a `serde_json::Value`, which accepts anything.
 ///
-/// `is_unnoticed` decodes the message with the given replacements, and returns true if no type has refused one of them.
+/// `is_unnoticed` decodes the message with the given replacements, and returns true if no type has refused one of them. `is_tag` does
+/// the same, and returns true if an enum has read one of them as its tag.
 fn interpreted_parts<'m>(
     message: &Opened<'m>,
     parts: Vec<Alternative<'m>>,
     is_unnoticed: impl Fn(&[Alternative<'m>]) -> bool,
+    is_tag: impl Fn(&[Alternative<'m>]) -> bool,
 ) -> Result<Vec<Alternative<'m>>, DecodeError> {
     let is_interpreted = |parts: &[Alternative<'m>]| {
         !is_unnoticed(&Vec::from_iter(parts.iter().map(|part| Alternative { binary: UNFIT_PART, ..part.clone() })))
@@ -101,11 +103,22 @@ fn interpreted_parts<'m>(
     if !is_interpreted(&parts) {
         return Ok(Vec::new());
     }
+    let probes_max = PROBED_FIELDS_MAX.max(PROBED_BYTES_MAX / message.value.len());
+    // One test decides for a field in all elements of a long list. But two variants of an enum may have different types for fields with the
+    // same name, so first find the tags that distinguish the elements.
+    let possible_tags = places::possible_tags(message, &offsets(&parts));
+    if possible_tags.len() > probes_max {
+        return Err(misread(message, &parts));
+    }
+    let unfit = |place| Alternative { place, binary: UNFIT_PART, is_direct: false, lacks_readable: false };
+    let strings = possible_tags.into_iter().map(|places| Vec::from_iter(places.into_iter().map(unfit)));
+    let mut tags = Vec::from_iter(strings.filter(|strings| is_tag(strings)).flat_map(|tags| offsets(&tags)));
+    tags.sort_unstable();
     let mut fields = BTreeMap::<_, Vec<_>>::new();
-    for (field, part) in places::fields(message, &offsets(&parts)).into_iter().zip(&parts) {
+    for (field, part) in places::fields(message, &offsets(&parts), &tags).into_iter().zip(&parts) {
         fields.entry(field).or_default().push(part.clone());
     }
-    if fields.len() > PROBED_FIELDS_MAX.max(PROBED_BYTES_MAX / message.value.len()) {
+    if fields.len() > probes_max {
         return Err(misread(message, &parts));
     }
     if fields.len() == 1 {

@@ -26,6 +26,18 @@ fn strings_keys_and_lists_say_what_they_expect() {
     assert!(key.ends_with("expected a string key"), "{key}");
 }
 
+/// `TAG` in `error.rs`.
+#[test]
+fn a_tag_says_what_it_expects() {
+    #[derive(Deserialize)]
+    #[serde(tag = "type")]
+    enum Event {
+        Tick,
+    }
+    let error = error_of::<Event>(std::collections::BTreeMap::from([("type", vec![true])]));
+    assert!(error.ends_with("invalid type: sequence, expected variant identifier"), "{error}");
+}
+
 /// `WIDE_IN_BUFFER` in `error.rs`.
 #[test]
 fn serdes_buffer_refuses_wide_numbers_in_both_directions() {

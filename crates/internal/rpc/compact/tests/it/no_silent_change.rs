@@ -70,6 +70,44 @@ fn a_json_value_gets_the_text_of_a_size_beside_a_size_that_stays_exact() {
 }
 
 #[test]
+fn a_json_value_gets_the_text_of_a_size_that_another_variant_of_a_long_list_reads_exactly() {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(tag = "type")]
+    enum Event<T> {
+        Grown {
+            name: String,
+            size: ByteSize,
+        },
+        Noted {
+            name: String,
+            size: T,
+        },
+        #[serde(other)]
+        Unknown,
+    }
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Row<T> {
+        host: String,
+        #[serde(flatten)]
+        event: Event<T>,
+    }
+    fn events<T: Clone>(noted: T) -> impl Iterator<Item = Event<T>> {
+        (0..2000).map(move |number| match (number % 3, format!("disk-{number}")) {
+            (0, name) => Event::Noted { name, size: noted.clone() },
+            (_, name) => Event::Grown { name, size: SIZE },
+        })
+    }
+    fn rows<T: Clone>(noted: T) -> Vec<Row<T>> {
+        events(noted).zip(0..).map(|(event, number)| Row { host: format!("host-{number}"), event }).collect()
+    }
+    let arrived = by_name::<Vec<Event<Value>>>(&Vec::from_iter(events(SIZE))).unwrap();
+    assert!(arrived.iter().cloned().eq(events(json!(SIZE))), "{:?}", &arrived[..2]);
+    let arrived = by_name::<Vec<Row<Value>>>(&rows(SIZE)).unwrap();
+    assert!(arrived == rows(json!(SIZE)), "{:?}", &arrived[..2]);
+    assert!(by_name::<Vec<Row<ByteSize>>>(&rows(SIZE)).unwrap() == rows(SIZE));
+}
+
+#[test]
 fn a_layer_does_not_read_a_binary_number_in_another_unit() {
     /// Its binary representation is in milliseconds. Readable formats have a text, or a number of seconds.
     #[derive(Debug, PartialEq)]
