@@ -6,8 +6,8 @@
 mod standard; // rmp-serde, within limits
 
 use proconsul_compact::{
-    Budget, ELEMENT_BYTES, EncodeVerdict, Gaps, Offers, Version, byte_strings, check_some_is_kept, encode_verified,
-    has_two_forms, have_same_contents, is_compact,
+    Budget, ELEMENT_BYTES, EncodeVerdict, Gaps, Offers, Version, byte_strings, check_received_as_messagepack,
+    check_sent_as_messagepack, check_some_is_kept, encode_verified, has_two_forms, have_same_contents, is_compact,
 };
 use proconsul_msgpack::{
     DecodeError, EncodeError, REQUEST_MEMORY_BYTES_MAX,
@@ -169,7 +169,8 @@ impl Codec {
         self.encode_declared_as::<T>(out, value)
     }
 
-    /// Appends a value in the service's dialect of MessagePack. Fails if a `T` would read a value such as `Some(None)` from it as `None`.
+    /// Appends a value in the service's dialect of MessagePack. Fails if a `T` would read it as another value, such as `None` for
+    /// `Some(None)`.
     #[inline(never)]
     fn encode_declared_as<T: Serialize + DeserializeOwned>(
         self,
@@ -179,7 +180,8 @@ impl Codec {
         let start = out.len();
         self.encode_declared(out, value)?;
         let read_back = || self.decode_declared::<T>(&out[start..], Limit::Reply(MESSAGE_BYTES_CEILING)).ok();
-        check_some_is_kept(value, read_back).inspect_err(|_| out.truncate(start))
+        let checked = check_some_is_kept(value, read_back).and_then(|()| check_sent_as_messagepack(value, read_back));
+        checked.inspect_err(|_| out.truncate(start))
     }
 
     #[inline(never)]
@@ -217,7 +219,6 @@ impl Codec {
         bytes_max: usize,
     ) -> Result<(), EncodeError> {
         let start = out.len();
-        self.check(value)?;
         if !self.prefers_compact() || encode_verified::<T>(out, gaps.as_deref_mut(), value)? != EncodeVerdict::Written {
             return self.encode_declared_as::<T>(out, value);
         }
@@ -237,32 +238,6 @@ impl Codec {
     fn encode_if_exact<T: Serialize + DeserializeOwned>(self, value: &T) -> Option<Vec<u8>> {
         let encoded = self.encode(value).ok()?;
         have_same_contents(&self.decode::<T>(&encoded).ok()?, value).then_some(encoded)
-    }
-
-    /// Fails if this codec is MessagePack, and a round trip would turn one of the value's byte strings into a string, as it does in an
-    /// untagged enum.
-    ///
-    /// A value that a Rust peer would refuse to decode is sent, because a peer in another language may read it.
-    #[inline]
-    pub(crate) fn check<T: Serialize + DeserializeOwned>(self, value: &T) -> Result<(), EncodeError> {
-        if self.prefers_compact() {
-            return Ok(());
-        }
-        let sent = byte_strings(value, false);
-        let arriving = |codec: Self| {
-            let decoded: T = codec.decode_message(&codec.encode(value).ok()?, Limit::Reply(0)).ok()?;
-            Some(byte_strings(&decoded, false).all)
-        };
-        // Count the byte strings that survive `proconsul-compact`'s encoding too. If no more survive there, the type's own serde code loses
-        // them, and MessagePack is not to blame.
-        if sent.has_text
-            && arriving(self)
-                .is_some_and(|count| count < sent.all && Some(count) < arriving(self.agreed(Some(Version::LATEST))))
-        {
-            let text = "the peer would take a byte string or a UUID for a text, and so read another variant";
-            return Err(EncodeError::Custom(format!("{text}: give the enum a tag, or {USE_COMPACT_PEER}").into()));
-        }
-        Ok(())
     }
 
     /// Fails if the argument must be sent as MessagePack, but would not decode from it.
@@ -304,8 +279,13 @@ impl Codec {
     pub(crate) fn decode_message<T: Serialize + DeserializeOwned>(self, bytes: &[u8], limit: Limit) -> Result<T> {
         let value: T =
             self.decode_by(bytes, limit, |bytes, budget| proconsul_compact::decode_verified(bytes, budget))?;
+        if is_compact(bytes) {
+            return Ok(value);
+        }
+        let round_trip = || self.decode_declared(&self.declared().encode(&value).ok()?, limit).ok();
+        check_received_as_messagepack(&value, limit.budget(), round_trip)
+            .map_err(|error| with_path(&error, error.path()))?;
         if let Limit::Request(bytes_max) = limit
-            && !is_compact(bytes)
             && self.declared() == Self::Consul
         {
             proconsul_compact::check_fallback(&value, bytes.len(), bytes_max)?;

@@ -127,7 +127,7 @@ impl Published {
         let Version { index, digest } = version;
         let mut reply = Vec::with_capacity(MESSAGE_BYTES);
         let current = Current { value, digest, index };
-        let encoded = codec.check(value).and_then(|()| codec.encode_as::<Current<T>>(&mut reply, &current));
+        let encoded = codec.encode_as::<Current<T>>(&mut reply, &current);
         Self { version, reply: encoded.map(|()| reply.into()).map_err(|error| Fault::unencodable(&error)) }
     }
 }

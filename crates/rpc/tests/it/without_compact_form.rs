@@ -159,6 +159,111 @@ async fn what_messagepack_cannot_carry_fails_at_the_sender_with_the_remedy() {
     compact.run(ban).await.unwrap();
 }
 
+/// Milliseconds, which readable formats show as whole seconds.
+#[derive(Clone, Debug, PartialEq)]
+struct Millis(u64);
+
+impl Serialize for Millis {
+    fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        let unit = if to.is_human_readable() { 1000 } else { 1 };
+        to.serialize_u64(self.0 / unit)
+    }
+}
+
+impl<'de> Deserialize<'de> for Millis {
+    fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let unit = if from.is_human_readable() { 1000 } else { 1 };
+        u64::deserialize(from).map(|count| Self(count * unit))
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+struct Job {
+    /// A message that has this name is MessagePack on every connection.
+    name: Option<GoStr>,
+    timeout: Option<Millis>,
+    /// The sender's check must not take this for a value that MessagePack loses.
+    #[serde(skip_deserializing)]
+    origin: Option<IpAddr>,
+    #[serde(flatten)]
+    details: Option<Details>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+struct Details {
+    delay: Option<Millis>,
+    host: Option<IpAddr>,
+    size: Option<bytesize::ByteSize>,
+    content: Option<Content>,
+}
+
+fn job(details: Details) -> Job {
+    Job { details: Some(details), ..Job::default() }
+}
+
+#[proconsul_rpc::service]
+trait Jobs {
+    async fn submit(&self, job: Job) -> String {
+        format!("{job:?}")
+    }
+    async fn next(&self) -> Job;
+}
+
+impl Jobs for Job {
+    async fn next(&self) -> Job {
+        self.clone()
+    }
+}
+
+#[tokio::test]
+async fn a_value_that_serdes_buffer_would_misread_from_messagepack_fails_at_the_sender() {
+    let cases = [
+        (Details { delay: Some(Millis(1500)), ..Details::default() }, "`delay`: "),
+        (Details { host: Some([10, 0, 0, 1].into()), ..Details::default() }, "`host`: "),
+        (Details { content: Some(Content::Data("abc".into())), ..Details::default() }, "`content`: "),
+    ];
+    for (details, field) in cases {
+        for name in [None, Some(GoStr::from("backup"))] {
+            let job = Job { name, ..job(details.clone()) };
+            let server = Server::builder().service(JobsServer::new(job.clone())).bind(ANY_PORT).await.unwrap();
+            let client = match job.name {
+                Some(_) => Client::connect(server.address()).await.unwrap(),
+                None => msgpack_client(&server).await,
+            };
+            assert_not_run(JobsClient::new(&client).submit(job).await, field);
+            assert_unknown(JobsClient::new(&client).next().await, field);
+            assert_unknown(client.call::<Job>("Jobs.Next", &()).await, field);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_receiver_rejects_a_buffered_number_whose_unit_is_unknown() {
+    const REMEDY: &str = "`delay`: MessagePack";
+    let delayed = serde_json::json!({ "delay": 1500 });
+    let submit = Method::once("Jobs.Submit", async |_, job: Job| Ok(format!("{job:?}")));
+    let next = Method::once("Jobs.Next", async |_, ()| Ok(serde_json::json!({ "delay": 1500 })));
+    let server = Server::builder().service(submit).service(next).bind(ANY_PORT).await.unwrap();
+    let client = msgpack_client(&server).await;
+    assert_not_run(client.call::<String>("Jobs.Submit", &delayed).await, REMEDY);
+    assert_unknown(JobsClient::new(&client).next().await, REMEDY);
+}
+
+#[tokio::test]
+async fn messagepack_carries_what_serdes_buffer_reads_correctly() {
+    let server = Server::builder().service(JobsServer::new(Job::default())).bind(ANY_PORT).await.unwrap();
+    let client = msgpack_client(&server).await;
+    let details = Details { size: Some(bytesize::ByteSize(5_400_000_001)), ..Details::default() };
+    let exact = Job { name: Some("backup".into()), timeout: Some(Millis(1500)), ..job(details) };
+    let sent = Job { origin: Some([10, 0, 0, 1].into()), ..exact.clone() };
+    assert_eq!(JobsClient::new(&client).submit(sent).await.unwrap(), format!("{exact:?}"));
+
+    // A peer in another language can send an address as text.
+    let arrived = client.call::<String>("Jobs.Submit", &serde_json::json!({ "host": "10.0.0.1" })).await;
+    let expected = job(Details { host: Some([10, 0, 0, 1].into()), ..Details::default() });
+    assert_eq!(arrived.unwrap(), format!("{expected:?}"));
+}
+
 #[tokio::test]
 async fn each_connection_agrees_anew_and_only_the_compact_form_omits_repeated_names() {
     let link = Arc::new(Link::default());

@@ -20,6 +20,9 @@ const JSON_VALUE_KEY: &str = "a string key";
 /// The `expecting` text with which serde reads the tag of an internally tagged enum.
 const TAG: &str = "variant identifier";
 
+/// The remedy for a value that only the compact form carries.
+const USE_COMPACT_FORM: &str = "connect directly to a peer that is built with proconsul-rpc and send no type of proconsul-msgpack in the same message";
+
 /// An [`EncodeError`] within the encoder. It is one pointer, so that the result of each field stays in a register.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
@@ -94,6 +97,14 @@ pub(crate) enum Cause {
         "it fits the size limit only as MessagePack, which changes one of its values: send it in parts, or raise netrpc_message_bytes_max on both sides"
     )]
     ChangedByMessagePack,
+    #[error(
+        "MessagePack carries a value's binary representation, which its type misreads under `tag`, `untagged` or `flatten`: move the field out of the type with that attribute, or {USE_COMPACT_FORM}"
+    )]
+    MisreadInMessagePack,
+    #[error(
+        "the peer would take a byte string or a UUID for a text, and so read another variant: give the enum a tag, or {USE_COMPACT_FORM}"
+    )]
+    BytesAsTextInMessagePack,
     #[error(
         "the type cannot take a `Some` whose content is null, such as `Some(None)`, and must not read it as `None`: give the field the sender's type, such as `Option<Option<T>>`"
     )]

@@ -34,7 +34,7 @@ use crate::{
 const GROWTH_MAX: usize = 16;
 
 /// No limit on memory, for decoding a message that this process has just encoded and therefore trusts.
-const UNLIMITED: Budget = Budget::of_reply(usize::MAX);
+pub(crate) const UNLIMITED: Budget = Budget::of_reply(usize::MAX);
 
 const LOST_SOME: &str = "a `Some` whose content is null, such as `Some(None)` or `Some(())`, would arrive as `None`: use an enum, or \
                          build the peer with proconsul-rpc 0.2 or later and send no type of proconsul-msgpack in the same message";
@@ -121,7 +121,7 @@ pub fn check_no_null_some(value: &(impl Serialize + ?Sized)) -> Result<(), Encod
 
 /// Runs `trial`, in which a sender decodes its own message to check it, and returns `None` if that panics. A type that is only ever sent
 /// may have a `Deserialize` that panics.
-fn by_sender<R>(trial: impl FnOnce() -> R) -> Option<R> {
+pub(crate) fn by_sender<R>(trial: impl FnOnce() -> R) -> Option<R> {
     catch_unwind(AssertUnwindSafe(trial)).ok()
 }
 
@@ -270,7 +270,7 @@ pub fn check_fallback<T: Serialize + DeserializeOwned>(
     let mut encoded = Vec::new();
     let is_changed = bytes > bytes_max / GROWTH_MAX
         && crate::has_two_forms(value)
-        && value.reencode(Tuples::Plain).is_some_and(|compact| compact.len() > bytes_max)
+        && encoded_exactly(value).is_some_and(|compact| compact.len() > bytes_max)
         && proconsul_msgpack::encode_into(&mut encoded, value).is_ok()
         && proconsul_msgpack::from_slice::<T>(&encoded).is_ok_and(|again| !have_same_contents(value, &again));
     if is_changed { Err(Cause::ChangedByMessagePack.into()) } else { Ok(()) }
@@ -318,13 +318,19 @@ pub fn settle<T: DeserializeOwned + Serialize>(message: &[u8], budget: Budget) -
 /// Returns true if two values serialize the same contents, both to human-readable and to binary formats. The order of entries may differ,
 /// as it does for two equal `HashMap`s.
 pub fn have_same_contents<T: Serialize>(one: &T, other: &T) -> bool {
-    // Compare hashes first. They also work for the types of `proconsul-msgpack`, such as a Go string, which `reencode` cannot encode.
-    let compared = || compare(&Opened::of(&other.reencode(Tuples::Plain)?).ok()?, one, None, &[]);
+    // Compare hashes first. They also work for the types of `proconsul-msgpack`, such as a Go string, which the compact form does not carry.
+    let compared = || compare(&Opened::of(&encoded_exactly(one).and(encoded_exactly(other))?).ok()?, one, None, &[]);
     crate::digest(one) == crate::digest(other)
         || null_some_count(one, true) == null_some_count(other, true) && compared().is_some_and(|it| it.round_trips())
 }
 
-fn by_result<'a, T: Serialize>() -> Check<'a, T> {
+/// Encodes a value as a whole message. Returns `None` if that fails, or if the value has a type that needs Consul's MessagePack.
+fn encoded_exactly<T: Serialize>(value: &T) -> Option<Vec<u8>> {
+    let mut message = Vec::new();
+    (crate::encode_into(&mut message, value) == Ok(EncodeVerdict::Written)).then_some(message)
+}
+
+pub(crate) fn by_result<'a, T: Serialize>() -> Check<'a, T> {
     Check::Result(|value| value)
 }
 

@@ -25,6 +25,7 @@ mod error; // why a message cannot be decoded
 mod exact; // chooses the representations with which a message round-trips
 mod marker; // the first byte of each kind of value
 mod message; // the envelope, and the parts of a message that is not decoded
+mod messagepack; // values that serde's buffer would misread from MessagePack
 mod outline; // a message without the large values that need no trial
 mod packed; // lists of one kind of number
 mod places; // the paths of values, for errors, and which values belong to one field
@@ -46,6 +47,7 @@ pub use exact::{
 pub use message::{
     ENVELOPE_BYTES, Parts, Version, counted_bytes, declared_length, is_compact, number_field, whole_length,
 };
+pub use messagepack::{check_received_as_messagepack, check_sent_as_messagepack};
 pub use ser::{EncodeVerdict, encode_into};
 pub use sharing::{Gaps, SHARED_BYTES_MIN, lending, recycled, shared};
 pub use survey::{ByteStrings, byte_strings, digest, has_two_forms};

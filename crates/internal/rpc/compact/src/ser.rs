@@ -84,7 +84,9 @@ pub(crate) enum Tuples {
 
 /// A decoded value that can be encoded again, so that it can be compared with the message from which it was decoded.
 pub(crate) trait Reencode {
-    /// Encodes the value as a whole message. Returns `None` if that fails, or if the value has a type that needs Consul's MessagePack.
+    /// Encodes the value as a whole message. Returns `None` if that fails.
+    ///
+    /// A type of `proconsul-msgpack` is written as in JSON, which may lose information, so the message serves only for comparisons.
     fn reencode(&self, tuples: Tuples) -> Option<Vec<u8>>;
 
     /// Returns true if the value has a `Some` whose content is nil.
@@ -98,7 +100,7 @@ impl<T: Serialize> Reencode for T {
 
     fn reencode(&self, tuples: Tuples) -> Option<Vec<u8>> {
         let mut message = Vec::new();
-        let mut encoder = Encoder { tuples, ..Encoder::begin(&mut message, None) };
+        let mut encoder = Encoder { tuples, is_for_comparison: true, ..Encoder::begin(&mut message, None) };
         let result = encoder.value(self);
         matches!(encoder.finish(result), Ok(EncodeVerdict::Written)).then_some(message)
     }
@@ -118,6 +120,8 @@ struct Encoder<'o> {
     depth: usize,
     /// The value contains a type of `proconsul-msgpack`.
     needs_dialect: bool,
+    /// The message is never sent, so a type of `proconsul-msgpack` is written in its human-readable form.
+    is_for_comparison: bool,
     two_forms: TwoForms,
     /// The message has a value such as `Some(None)`, for which a marker byte was written. The sender then checks whether its type needs
     /// that marker.
@@ -138,6 +142,7 @@ impl<'o> Encoder<'o> {
             shapes: Shapes::default(),
             depth: 0,
             needs_dialect: false,
+            is_for_comparison: false,
             two_forms: TwoForms::default(),
             has_null_some: false,
             gaps,
@@ -412,6 +417,13 @@ impl<'a, 'o> Serializer for &'a mut Encoder<'o> {
         // The types of `proconsul-msgpack`, such as a Go string, write their JSON form to a human-readable format like this one. That would
         // replace invalid UTF-8 and drop unknown fields.
         if name == DIALECT_TYPE && !self.two_forms.is_binary {
+            if self.is_for_comparison {
+                // Write the type as if it were inside a value with two representations, so that it gets no binary representation.
+                let is_asked = self.two_forms.is_asked.replace(true);
+                let result = self.value(value);
+                self.two_forms.is_asked.set(is_asked);
+                return result;
+            }
             self.needs_dialect = true;
             // The caller never sees this error, which only stops the encoding early. `finish` sees the flag, and returns the verdict
             // `NeedsDialect`.
