@@ -6,7 +6,7 @@
 //!
 //! Most parts lose nothing as text. So a sender that can decode its own message first keeps only a hash of each binary representation, and
 //! checks the hashes after a trial decode.
-use std::{any::type_name, cell::Cell, ops::Range};
+use std::{cell::Cell, ops::Range};
 
 use serde::Serialize;
 
@@ -127,9 +127,6 @@ impl Encoder<'_> {
         if let Some(hashes) = &mut forms.hashes {
             forms.is_asked.set(false);
             self.depth = depth;
-            if result.is_ok() && is_std_address::<T>() {
-                return Ok(());
-            }
             forms.places.push((start..out.len(), 0..0, false));
             if result.is_ok() {
                 // If the binary representation cannot be serialized, no hash is added. The sender's check then finds fewer hashes than
@@ -181,15 +178,6 @@ impl Encoder<'_> {
         forms.places.push((place, earlier..forms.binary.len(), lacks_readable));
         Some(Ok(()))
     }
-}
-
-/// Returns true for the IP and socket addresses of the standard library.
-///
-/// Their text has all that their binary representation has, so the sender need not decode its message to check them. If a compiler gives
-/// them another type name, they are checked, which only costs time.
-#[inline]
-fn is_std_address<T: ?Sized>() -> bool {
-    type_name::<T>().trim_start_matches('&').starts_with("core::net::")
 }
 
 /// Returns true if the encoded string `readable` is `bytes` in hex digits and hyphens, as for a UUID or a hash.

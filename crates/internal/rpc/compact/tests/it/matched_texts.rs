@@ -56,13 +56,11 @@ fn serdes_buffer_refuses_wide_numbers_in_both_directions() {
     assert!(asked.contains("128 is not supported"), "{asked}");
 }
 
-/// `is_std_address` in `two_forms.rs`, `visit_text_or_bytes` of `proconsul-msgpack`, `is_of_consul` of `proconsul-netrpc`, and the
-/// tracer of the schema.
+/// `visit_text_or_bytes` of `proconsul-msgpack`, `is_of_consul` of `proconsul-netrpc`, and the tracer of the schema.
 #[test]
 fn type_names_have_their_crates_and_modules() {
     assert_eq!(type_name::<serde_json::Value>(), "serde_json::value::Value");
     assert!(type_name::<proconsul_msgpack::Time>().starts_with("proconsul_msgpack::"));
-    assert!(type_name::<std::net::IpAddr>().starts_with("core::net::"));
     assert_eq!(type_name::<Option<u8>>(), "core::option::Option<u8>");
     for set in [type_name::<BTreeSet<u8>>(), type_name::<HashSet<u8>>()] {
         assert!(set.split('<').next().unwrap().ends_with("Set"), "{set}");

@@ -3,7 +3,6 @@ use std::{
     cell::Cell,
     collections::{BTreeMap, HashMap, HashSet},
     fmt::{self, Debug},
-    net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV6},
     time::Duration,
 };
 
@@ -349,8 +348,7 @@ fn parts_within_and_beside_long_values_stay_exact() {
 }
 
 #[test]
-fn an_address_or_a_uuid_needs_no_trial() {
-    let (address, scoped) = (IpAddr::from([10, 0, 0, 1]), SocketAddrV6::new(Ipv6Addr::LOCALHOST, 80, 0, 7));
-    verified(&(Counter, vec![address; 100], Some(SocketAddr::from(scoped)), BTreeMap::from([(address, Uuid::max())])));
+fn a_uuid_needs_no_trial() {
+    verified(&(Counter, vec![Uuid::max(); 100], Some(Uuid::nil()), BTreeMap::from([(Uuid::max(), 1)])));
     assert_eq!(PASSES.take(), [1, 0]);
 }

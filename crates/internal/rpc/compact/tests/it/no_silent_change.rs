@@ -202,6 +202,24 @@ fn numeric_keys_arrive_in_a_type_that_also_parses_them_and_before_a_json_value()
 }
 
 #[test]
+fn an_address_arrives_exactly_in_a_field_that_reads_only_a_part_of_its_text() {
+    /// Reads the text without its port, and the binary representation whole.
+    fn without_port<'de, D: Deserializer<'de>>(from: D) -> Result<SocketAddr, D::Error> {
+        let port_mask = if from.is_human_readable() { 0 } else { u16::MAX };
+        SocketAddr::deserialize(from).map(|address| SocketAddr::new(address.ip(), address.port() & port_mask))
+    }
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    enum Target {
+        Exact(SocketAddr),
+        Host(#[serde(deserialize_with = "without_port")] SocketAddr),
+    }
+    let address = |port| SocketAddr::from(([10, 0, 0, 1], port));
+    let sent = vec![Target::Exact(address(80)), Target::Host(address(0)), Target::Host(address(443))];
+    assert_eq!(decode_verified::<Vec<Target>>(&verified(&sent), BUDGET).unwrap(), sent);
+    assert_eq!(by_name::<Vec<Target>>(&sent).unwrap(), sent);
+}
+
+#[test]
 fn a_flattened_map_does_not_vanish_among_many_maps_of_a_reply_by_name() {
     type Reply = (Vec<Tagged<Ports>>, Flat<ParsedKeys>);
     let sent: Reply = (vec![tagged(ports()); 40], flat(ParsedKeys(ports())));
