@@ -318,7 +318,7 @@ pub fn settle<T: DeserializeOwned + Serialize>(message: &[u8], budget: Budget) -
 /// Returns true if two values serialize the same contents, both to human-readable and to binary formats. The order of entries may differ,
 /// as it does for two equal `HashMap`s.
 pub fn have_same_contents<T: Serialize>(one: &T, other: &T) -> bool {
-    // Compare hashes first. They also work for the types of `proconsul-msgpack`, such as a Go string, which the compact form does not carry.
+    // Compare hashes first. They also work for the types of `proconsul-msgpack`, such as a Go string, which this form does not carry.
     let compared = || compare(&Opened::of(&encoded_exactly(one).and(encoded_exactly(other))?).ok()?, one, None, &[]);
     crate::digest(one) == crate::digest(other)
         || null_some_count(one, true) == null_some_count(other, true) && compared().is_some_and(|it| it.round_trips())

@@ -535,8 +535,8 @@ impl<T: DeserializeOwned> Passes<'_, T> {
         result.is_ok() && !seen.refusals.unfit_for_other
     }
 
-    /// Decodes again with all numeric map keys as strings, if a visitor has rejected such a key. Fails instead if one visitor may need a key
-    /// as a number and another as a string.
+    /// Decodes again with all numeric map keys as strings, if a visitor has rejected such a key. Fails instead if one visitor may need a
+    /// key as a number and another as a string.
     fn with_wanted_keys(&self, mut pass: Pass<T>) -> Pass<T> {
         let is_refused = self.has_refused_key(&pass);
         if !is_refused && !self.has_variant_for_string_keys(&pass) {
