@@ -10,6 +10,7 @@ mod marks; // `Some` of nil
 mod name; // a key that is a string
 mod number; // numbers whose type differs between the sender and the receiver
 mod passes; // decodes again where a type wants something else than it was offered
+mod target; // erases the type that is decoded
 
 use std::{any::type_name, cell::Cell};
 
@@ -19,7 +20,6 @@ use serde::{
     de::{Error, Visitor, value::BorrowedStrDeserializer},
 };
 
-pub(crate) use self::passes::{Check, Decoded, read, read_plain, redundant_marks};
 use self::{
     access::{Elements, Entries, KnownFields, KnownVariant},
     element::Counting,
@@ -30,6 +30,10 @@ use self::{
 pub use self::{
     budget::{Budget, ELEMENT_BYTES},
     passes::Offers,
+};
+pub(crate) use self::{
+    passes::{Decoded, read, read_plain, redundant_marks},
+    target::{Check, Target, TargetOf, Value},
 };
 use crate::{
     DecodeError,
@@ -43,7 +47,7 @@ use crate::{
 
 type Result<T> = std::result::Result<T, DecodeError>;
 
-struct Decoder<'de> {
+pub(crate) struct Decoder<'de> {
     input: Input<'de>,
     reader: Reader<'de>,
     budget: Budget,

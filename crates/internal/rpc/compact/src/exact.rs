@@ -20,12 +20,12 @@ use crate::{
     Budget, DecodeError, ENVELOPE_BYTES, EncodeVerdict, Gaps, Offers, Parts,
     appendix::{self, Alternative, Opened, Status},
     compare::{Arrival, compare, content_hashes, hash},
-    de::{Check, Decoded, read, read_plain, redundant_marks},
+    de::{Decoded, Target, TargetOf, Value, read, read_plain, redundant_marks},
     error::Cause,
     outline::{Omitted, Outline},
     reader::marks,
     ser::{Doubts, HashedParts, Reencode, Tuples},
-    survey::{hash_parts, null_some_count},
+    survey::counts,
 };
 
 /// A value in this crate's encoding is assumed to be at most this many times as long as in MessagePack.
@@ -58,28 +58,31 @@ pub fn encode_verified<T: Serialize + DeserializeOwned>(
     let start = out.len();
     let (outcome, doubts) = crate::ser::encode(out, gaps, value)?;
     if (doubts.parts.is_some() || doubts.has_null_some) && outcome == EncodeVerdict::Written {
-        resolve::<T>(out, start, doubts, value).inspect_err(|_| out.truncate(start))?;
+        let encode_both_forms = |out: &mut Vec<u8>| crate::encode_into(out, value);
+        resolve(out, start, doubts, &encode_both_forms, &TargetOf::<T>::verified())
+            .inspect_err(|_| out.truncate(start))?;
     }
     Ok(outcome)
 }
 
-#[inline(never)]
-fn resolve<T: Serialize + DeserializeOwned>(
+/// Checks the `doubts` about the message at `start` in `out`, and adds what the target needs.
+fn resolve(
     out: &mut Vec<u8>,
     start: usize,
     doubts: Doubts,
-    value: &(impl Serialize + ?Sized),
+    encode_both_forms: &dyn Fn(&mut Vec<u8>) -> Result<EncodeVerdict, EncodeError>,
+    target: &dyn Target,
 ) -> Result<(), EncodeError> {
-    let needs_alternatives = doubts.parts.is_some_and(|parts| !survives_as_text::<T>(&out[start..], parts));
+    let needs_alternatives = doubts.parts.is_some_and(|parts| !survives_as_text(&out[start..], parts, target));
     if needs_alternatives {
         out.truncate(start);
-        crate::encode_into(out, value)?;
+        encode_both_forms(out)?;
     }
     if doubts.has_null_some {
-        keep_needed_marks::<T>(out, start)?;
+        keep_needed_marks(out, start, target)?;
     }
     if needs_alternatives {
-        keep_needed_alternatives::<T>(out, start)?;
+        keep_needed_alternatives(out, start, target)?;
     }
     Ok(())
 }
@@ -95,8 +98,8 @@ pub fn check_some_is_kept<T: Serialize>(
     value: &(impl Serialize + ?Sized),
     read_back: impl FnOnce() -> Option<T>,
 ) -> Result<(), EncodeError> {
-    let sent = null_some_count(value, false);
-    if sent > 0 && by_sender(read_back).flatten().is_some_and(|back| null_some_count(&back, false) < sent) {
+    let sent = counts(value, false).null_some;
+    if sent > 0 && by_sender(read_back).flatten().is_some_and(|back| counts(&back, false).null_some < sent) {
         return Err(EncodeError::Custom(LOST_SOME.into()));
     }
     Ok(())
@@ -112,7 +115,7 @@ pub fn check_some_is_kept<T: Serialize>(
 #[inline]
 pub fn check_no_null_some(value: &(impl Serialize + ?Sized)) -> Result<(), EncodeError> {
     const FOR_IDIOM: &str = "If a `deserialize_with` restores the `Some`, call the method through its generated client";
-    if null_some_count(value, true) == 0 {
+    if counts(value, true).null_some == 0 {
         Ok(())
     } else {
         Err(EncodeError::Custom(format!("{LOST_SOME}. {FOR_IDIOM}").into()))
@@ -127,19 +130,20 @@ pub(crate) fn by_sender<R>(trial: impl FnOnce() -> R) -> Option<R> {
 
 /// Returns true if the message loses nothing by carrying only the human-readable form of values that also have a binary form.
 ///
-/// It decodes a `T`, and compares hashes of the binary forms in the result with the sender's hashes. To save time, it decodes a [shortened
+/// It decodes the message, and compares hashes of the binary forms in the result with the sender's hashes. To save time, it decodes a [shortened
 /// copy](crate::outline) of the message if it can.
-fn survives_as_text<T: Serialize + DeserializeOwned>(
+fn survives_as_text(
     message: &[u8],
     HashedParts { places, hashes: mut sent }: HashedParts,
+    target: &dyn Target,
 ) -> bool {
     let Some(message) = Opened::of(message).ok().filter(|_| places.len() == sent.len()) else { return false };
-    let mut read = |value: &[u8]| {
+    let mut check = |value: &[u8]| {
         let (message, mut found) =
             (Opened { value, alternatives: Vec::new(), ..message }, Vec::with_capacity(sent.len()));
-        by_sender(|| hash_parts(&read_plain::<T>(&message, UNLIMITED, &by_result()).ok()?, &mut found).ok())??;
+        by_sender(|| read(&message, &[], UNLIMITED, target).result.ok()?.view().hash_parts(&mut found).ok())??;
         // Look for the sent hashes as a subsequence, because the result also has hashes of values that the sender did not need to check,
-        // such as IP addresses. Sort if that fails, because a `HashMap` in the result has another order.
+        // such as UUIDs. Sort if that fails, because a `HashMap` in the result has another order.
         Some(
             is_subsequence(&sent, &found) || {
                 sent.sort_unstable();
@@ -148,8 +152,8 @@ fn survives_as_text<T: Serialize + DeserializeOwned>(
             },
         )
     };
-    let by_outline = |omitted| read(&Outline::of(&message, &places, omitted)?.value);
-    Omitted::ALL.into_iter().find_map(by_outline).or_else(|| read(message.value)).unwrap_or(false)
+    let by_outline = |omitted| check(&Outline::of(&message, &places, omitted)?.value);
+    Omitted::ALL.into_iter().find_map(by_outline).or_else(|| check(message.value)).unwrap_or(false)
 }
 
 fn is_subsequence(part: &[u64], whole: &[u64]) -> bool {
@@ -157,12 +161,12 @@ fn is_subsequence(part: &[u64], whole: &[u64]) -> bool {
     part.iter().all(|hash| rest.any(|it| it == hash))
 }
 
-/// Removes from the message each `Some` marker (as in `Some(None)`) that is unnecessary because `T`'s `Deserialize` adds the `Some` itself.
+/// Removes from the message each `Some` marker (as in `Some(None)`) that is unnecessary because the target's `Deserialize` adds the `Some` itself.
 ///
 /// A marker stays if it is within a value whose binary representation is also sent, so that this value keeps its length.
-fn keep_needed_marks<T: Serialize + DeserializeOwned>(out: &mut Vec<u8>, start: usize) -> Result<(), EncodeError> {
+fn keep_needed_marks(out: &mut Vec<u8>, start: usize, target: &dyn Target) -> Result<(), EncodeError> {
     let Ok(message) = Opened::of(&out[start..]) else { return Ok(()) };
-    let mut redundant = by_sender(|| redundant_marks::<T>(&message, &by_result())).unwrap_or_default();
+    let mut redundant = by_sender(|| redundant_marks(&message, target)).unwrap_or_default();
     redundant.retain(|offset| {
         let next = message.alternatives.partition_point(|part| part.place.end <= *offset);
         message.alternatives.get(next).is_none_or(|part| *offset < part.place.start)
@@ -182,19 +186,16 @@ fn keep_needed_marks<T: Serialize + DeserializeOwned>(out: &mut Vec<u8>, start: 
     Ok(())
 }
 
-/// Removes from the message the binary representations that `T` does not need, because the human-readable ones suffice.
+/// Removes from the message the binary representations that the target does not need, because the human-readable ones suffice.
 ///
-/// If `T` cannot decode its own message, all of them stay, and the receiver chooses which to use.
-fn keep_needed_alternatives<T: Serialize + DeserializeOwned>(
-    out: &mut Vec<u8>,
-    start: usize,
-) -> Result<(), EncodeError> {
+/// If the target cannot decode its own message, all of them stay, and the receiver chooses which to use.
+fn keep_needed_alternatives(out: &mut Vec<u8>, start: usize, target: &dyn Target) -> Result<(), EncodeError> {
     let Ok(message) = Opened::of(&out[start..]) else { return Ok(()) };
-    let by_outline = |omitted| choose_by_outline::<T>(&message, omitted);
+    let by_outline = |omitted| choose_by_outline(&message, omitted, target);
     let outlined = Omitted::ALL.into_iter().find_map(by_outline);
     let Some((chosen, status)) = outlined.map(|chosen| (chosen, Status::Needed)).or_else(|| {
         let Trial { decoded: Decoded { result, has_asked, asked_at, .. }, chosen, .. } =
-            by_sender(|| choose::<T>(&message, UNLIMITED))?;
+            by_sender(|| choose(&message, UNLIMITED, target))?;
         let chosen = chosen.into_iter().zip(asked_at).map(|(part, is_direct)| Alternative { is_direct, ..part });
         result.is_ok().then(|| (chosen.collect(), if has_asked { Status::Needed } else { Status::NeededInBuffer }))
     }) else {
@@ -208,20 +209,17 @@ fn keep_needed_alternatives<T: Serialize + DeserializeOwned>(
     appendix::seal(out, start, value_bytes)
 }
 
-/// Returns the binary representations that `T` needs, found by decoding a copy of the message without its large unrelated values.
+/// Returns the binary representations that the target needs, found by decoding a copy of the message without its large unrelated values.
 ///
 /// Returns `None` if that is not conclusive. It is not for a value that serde buffers, because the omitted values could select another
 /// variant of an untagged enum.
-fn choose_by_outline<'m, T: Serialize + DeserializeOwned>(
-    message: &Opened<'m>,
-    omitted: Omitted,
-) -> Option<Vec<Alternative<'m>>> {
+fn choose_by_outline<'m>(message: &Opened<'m>, omitted: Omitted, target: &dyn Target) -> Option<Vec<Alternative<'m>>> {
     let places = Vec::from_iter(message.alternatives.iter().map(|part| part.place.clone()));
     let Outline { value, places, .. } = Outline::of(message, &places, omitted)?;
     let moved =
         message.alternatives.iter().zip(&places).map(|(part, place)| Alternative { place: place.clone(), ..*part });
     let outline = Opened { value: &value, alternatives: moved.collect(), ..*message };
-    let Trial { decoded, chosen, is_last_resort } = by_sender(|| choose::<T>(&outline, UNLIMITED))?;
+    let Trial { decoded, chosen, is_last_resort } = by_sender(|| choose(&outline, UNLIMITED, target))?;
     let original =
         |part: &Alternative<'_>| message.alternatives[places.partition_point(|it| it.start < part.place.start)].clone();
     let is_conclusive = decoded.result.is_ok() && !is_last_resort && decoded.asked_at.iter().all(|is_asked| *is_asked);
@@ -237,21 +235,22 @@ fn choose_by_outline<'m, T: Serialize + DeserializeOwned>(
 #[inline]
 pub fn decode_verified<T: DeserializeOwned + Serialize>(message: &[u8], budget: Budget) -> Result<T, DecodeError> {
     let message = Opened::of(message)?;
+    let target = TargetOf::verified();
     if message.alternatives.is_empty() {
-        return read_plain(&message, budget, &by_result());
+        return read_plain(&message, budget, &target);
     }
-    decode_with_alternatives(&message, budget)
+    target.restore(decode_with_alternatives(&message, budget, &target))
 }
 
-#[inline(never)]
-fn decode_with_alternatives<T: DeserializeOwned + Serialize>(
+fn decode_with_alternatives<'t>(
     message: &Opened<'_>,
     budget: Budget,
-) -> Result<T, DecodeError> {
+    target: &'t dyn Target,
+) -> Result<Value<'t>, DecodeError> {
     if message.status == Status::Settled {
-        return read(message, &message.alternatives, budget, &by_result()).result;
+        return read(message, &message.alternatives, budget, target).result;
     }
-    choose(message, budget).decoded.result
+    choose(message, budget, target).decoded.result
 }
 
 /// Checks that a request's argument was not altered by being sent as MessagePack. It took `bytes` bytes, and the size limit is `bytes_max`.
@@ -280,8 +279,12 @@ pub fn check_fallback<T: Serialize + DeserializeOwned>(
 ///
 /// The choice between the message's human-readable and binary representations must already be fixed by [`settle`].
 pub fn offers_to<T: DeserializeOwned + Serialize>(message: &[u8], budget: Budget) -> Offers {
+    offers_to_target(message, budget, &TargetOf::<T>::verified())
+}
+
+fn offers_to_target(message: &[u8], budget: Budget, target: &dyn Target) -> Offers {
     let Ok(message) = Opened::of(message) else { return Offers::default() };
-    let Decoded { mut offers, asked_at, .. } = read::<T>(&message, &message.alternatives, budget, &by_result());
+    let Decoded { mut offers, asked_at, .. } = read(&message, &message.alternatives, budget, target);
     offers.direct = asked_at;
     offers
 }
@@ -299,11 +302,15 @@ pub fn offers_to<T: DeserializeOwned + Serialize>(message: &[u8], budget: Budget
 /// [`EncodeError::TooLong`], or the message has no readable form and does not round-trip.
 #[inline]
 pub fn settle<T: DeserializeOwned + Serialize>(message: &[u8], budget: Budget) -> Result<Option<Vec<u8>>, EncodeError> {
+    settle_for(message, budget, &TargetOf::<T>::verified())
+}
+
+fn settle_for(message: &[u8], budget: Budget, target: &dyn Target) -> Result<Option<Vec<u8>>, EncodeError> {
     let has_choice = |it: &Opened<'_>| !it.alternatives.is_empty() && it.status != Status::Settled;
     let Some(opened) = crate::is_compact(message).then(|| Opened::of(message).ok()).flatten().filter(has_choice) else {
         return Ok(None);
     };
-    let Trial { decoded, chosen, .. } = choose::<T>(&opened, budget);
+    let Trial { decoded, chosen, .. } = choose(&opened, budget, target);
     if let Err(error) = decoded.result
         && lacks_readable(&opened.alternatives)
     {
@@ -321,7 +328,7 @@ pub fn have_same_contents<T: Serialize>(one: &T, other: &T) -> bool {
     // Compare hashes first. They also work for the types of `proconsul-msgpack`, such as a Go string, which this form does not carry.
     let compared = || compare(&Opened::of(&encoded_exactly(one).and(encoded_exactly(other))?).ok()?, one, None, &[]);
     crate::digest(one) == crate::digest(other)
-        || null_some_count(one, true) == null_some_count(other, true) && compared().is_some_and(|it| it.round_trips())
+        || counts(one, true).null_some == counts(other, true).null_some && compared().is_some_and(|it| it.round_trips())
 }
 
 /// Encodes a value as a whole message. Returns `None` if that fails, or if the value has a type that needs Consul's MessagePack.
@@ -330,17 +337,13 @@ fn encoded_exactly<T: Serialize>(value: &T) -> Option<Vec<u8>> {
     (crate::encode_into(&mut message, value) == Ok(EncodeVerdict::Written)).then_some(message)
 }
 
-pub(crate) fn by_result<'a, T: Serialize>() -> Check<'a, T> {
-    Check::Result(|value| value)
-}
-
 pub(crate) fn lacks_readable(parts: &[Alternative<'_>]) -> bool {
     parts.iter().any(|part| part.lacks_readable)
 }
 
 /// The result of decoding a message with a chosen set of its values in their binary representation, and the rest in the human-readable one.
-struct Trial<'m, T> {
-    decoded: Decoded<T>,
+struct Trial<'m, 't> {
+    decoded: Decoded<'t>,
     /// The binary representations that were decoded in place of the human-readable representations of the same values.
     chosen: Vec<Alternative<'m>>,
     /// This result comes from the human-readable representations and has lost information. It is used only because no choice of binary
@@ -348,13 +351,13 @@ struct Trial<'m, T> {
     is_last_resort: bool,
 }
 
-impl<'m, T: Serialize + DeserializeOwned> Trial<'m, T> {
-    fn run(message: &Opened<'m>, chosen: Vec<Alternative<'m>>, budget: Budget) -> Self {
-        Self { decoded: read(message, &chosen, budget, &by_result()), chosen, is_last_resort: false }
+impl<'m, 't> Trial<'m, 't> {
+    fn run(message: &Opened<'m>, chosen: Vec<Alternative<'m>>, budget: Budget, target: &'t dyn Target) -> Self {
+        Self { decoded: read(message, &chosen, budget, target), chosen, is_last_resort: false }
     }
 
     fn value(&self) -> Option<&dyn Reencode> {
-        Some(self.decoded.result.as_ref().ok()?)
+        Some(self.decoded.result.as_ref().ok()?.view())
     }
 
     /// Returns those binary representations of this attempt that are known to be decoded correctly, or `None` if the result differs from
@@ -389,9 +392,8 @@ impl<'m, T: Serialize + DeserializeOwned> Trial<'m, T> {
 /// It returns the first choice whose result, serialized again, matches the message: the binary representations that the sender has
 /// verified, none, those whose text loses information, and all. If no choice matches, it returns the result of the human-readable ones, or
 /// an error if a value has only a binary one.
-#[inline(never)]
-fn choose<'m, T: Serialize + DeserializeOwned>(message: &Opened<'m>, budget: Budget) -> Trial<'m, T> {
-    let (all, run) = (&message.alternatives, |chosen| Trial::<T>::run(message, chosen, budget));
+fn choose<'m, 't>(message: &Opened<'m>, budget: Budget, target: &'t dyn Target) -> Trial<'m, 't> {
+    let (all, run) = (&message.alternatives, |chosen| Trial::run(message, chosen, budget, target));
     if message.status != Status::Unchecked {
         let trial = run(all.clone());
         if trial.value().and_then(|value| compare(message, value, None, &[])).is_some_and(|it| it.round_trips()) {

@@ -13,13 +13,13 @@ use crate::{
     Budget, DecodeError,
     appendix::{Alternative, Opened},
     compare::{Arrival, compare},
-    de::read,
+    de::{Target, TargetOf, read},
     error::Cause,
-    exact::{UNLIMITED, by_result, by_sender},
+    exact::{UNLIMITED, by_sender},
     places,
     reader::Head,
     ser::{Reencode, Tuples},
-    survey::{byte_strings, has_two_forms, hash_parts},
+    survey::{Counts, counts, has_two_forms},
 };
 
 /// Fails if a `T` would decode `value` from MessagePack as another value, without an error of its own.
@@ -34,24 +34,34 @@ pub fn check_sent_as_messagepack<T: Serialize + DeserializeOwned>(
     value: &(impl Serialize + ?Sized),
     read_back: impl FnOnce() -> Option<T>,
 ) -> Result<(), EncodeError> {
-    let (sent, has_two_forms) = (byte_strings(value, false), has_two_forms(value));
-    if !sent.has_text && !has_two_forms {
+    let sent = counts(value, false);
+    if !sent.byte_strings.has_text && !sent.has_two_forms {
         return Ok(());
     }
     let Some(back) = by_sender(read_back).flatten() else { return Ok(()) };
-    let has_lost_bytes = sent.has_text && byte_strings(&back, false).all < sent.all;
-    let has_lost_part = has_two_forms && part_hashes(value) != part_hashes(&back);
-    let Some(encoded) = (has_lost_bytes || has_lost_part).then(|| (&value).reencode(Tuples::Plain)).flatten() else {
+    check_round_trip(&value, sent, &back, &TargetOf::<T>::verified())
+}
+
+/// Fails if `back`, the result of a round trip of `value` through MessagePack, has lost something. `sent` are the counts of `value`.
+fn check_round_trip(
+    value: &dyn Reencode,
+    sent: Counts,
+    back: &dyn Reencode,
+    target: &dyn Target,
+) -> Result<(), EncodeError> {
+    let has_lost_bytes = sent.byte_strings.has_text && back.counts(false).byte_strings.all < sent.byte_strings.all;
+    let has_lost_part = sent.has_two_forms && part_hashes(value) != part_hashes(back);
+    let Some(encoded) = (has_lost_bytes || has_lost_part).then(|| value.reencode(Tuples::Plain)).flatten() else {
         return Ok(());
     };
-    let error = Opened::of(&encoded).ok().and_then(|message| blame_messagepack(&message, &back, has_lost_bytes));
+    let error = Opened::of(&encoded).ok().and_then(|message| blame_messagepack(&message, back, has_lost_bytes, target));
     error.map_or(Ok(()), |error| Err(EncodeError::Custom(with_path(&error, error.path()).into())))
 }
 
 /// Returns the sorted hashes of the binary representations within `value`, or `None` if its `Serialize` fails.
-fn part_hashes(value: &(impl Serialize + ?Sized)) -> Option<Vec<u64>> {
+fn part_hashes(value: &dyn Reencode) -> Option<Vec<u64>> {
     let mut hashes = Vec::new();
-    hash_parts(value, &mut hashes).ok()?;
+    value.hash_parts(&mut hashes).ok()?;
     hashes.sort_unstable();
     Some(hashes)
 }
@@ -59,20 +69,21 @@ fn part_hashes(value: &(impl Serialize + ?Sized)) -> Option<Vec<u64>> {
 /// Returns an error if `back`, which was decoded from MessagePack, has lost more of `message` than the type's own serde code loses, as with
 /// `skip_deserializing`. The human-readable representations show what that code loses.
 #[cold]
-fn blame_messagepack<T: Serialize + DeserializeOwned>(
+fn blame_messagepack(
     message: &Opened<'_>,
-    back: &T,
+    back: &dyn Reencode,
     has_lost_bytes: bool,
+    target: &dyn Target,
 ) -> Option<DecodeError> {
-    let readable = by_sender(|| read::<T>(message, &[], UNLIMITED, &by_result()).result.ok()).flatten();
-    let has_more_bytes = |readable: &T| byte_strings(readable, false).all > byte_strings(back, false).all;
-    if has_lost_bytes && readable.as_ref().is_some_and(has_more_bytes) {
+    let readable = by_sender(|| read(message, &[], UNLIMITED, target).result.ok()).flatten();
+    let baseline = readable.as_ref().map(|readable| readable.view());
+    let byte_strings = |value: &dyn Reencode| value.counts(false).byte_strings.all;
+    if has_lost_bytes && baseline.is_some_and(|readable| byte_strings(readable) > byte_strings(back)) {
         return Some(places::error(Cause::BytesAsTextInMessagePack, message, lost_byte_strings(message, back)));
     }
-    let baseline = readable.as_ref().map(|readable| readable as &dyn Reencode);
     let arrivals = compare(message, back, baseline, &[]).filter(|it| !it.is_consistent)?.alternatives;
     let lost = message.alternatives.iter().zip(arrivals).filter(|(_, arrival)| *arrival != Arrival::Exact);
-    error_if_buffered::<T>(message, &Vec::from_iter(lost.map(|(part, _)| part.clone())), UNLIMITED)
+    error_if_buffered(message, &Vec::from_iter(lost.map(|(part, _)| part.clone())), UNLIMITED, target)
 }
 
 /// Returns the offsets of the message's byte strings that `back` does not have in the same field.
@@ -98,34 +109,49 @@ fn lost_byte_strings(message: &Opened<'_>, back: &dyn Reencode) -> Vec<usize> {
 pub fn check_received_as_messagepack<T: Serialize + DeserializeOwned>(
     value: &T,
     budget: Budget,
-    round_trip: impl FnOnce() -> Option<T>,
+    round_trip: impl Fn() -> Option<T>,
 ) -> Result<(), DecodeError> {
-    let Some(encoded) = has_two_forms(value).then(|| value.reencode(Tuples::Plain)).flatten() else { return Ok(()) };
+    if !has_two_forms(value) {
+        return Ok(());
+    }
+    let target = TargetOf::<T>::verified();
+    check_similar_forms(value, budget, &|| Some(Box::new(round_trip()?)), &target)
+}
+
+fn check_similar_forms<'v>(
+    value: &dyn Reencode,
+    budget: Budget,
+    round_trip: &dyn Fn() -> Option<Box<dyn Reencode + 'v>>,
+    target: &dyn Target,
+) -> Result<(), DecodeError> {
+    let Some(encoded) = value.reencode(Tuples::Plain) else { return Ok(()) };
     let Ok(message) = Opened::of(&encoded) else { return Ok(()) };
     let is_alike = |part: &Alternative<'_>| look_alike(&message.value[part.place.clone()], part.binary);
     if !message.alternatives.iter().any(is_alike) {
         return Ok(());
     }
-    let comparison = by_sender(round_trip).flatten().and_then(|again| compare(&message, &again, None, &[]));
+    let comparison = by_sender(round_trip).flatten().and_then(|again| compare(&message, &*again, None, &[]));
     let arrivals = comparison.into_iter().flat_map(|it| it.alternatives).chain(repeat(Arrival::Absent));
     // A type that rejects its binary string or list can tell it from the readable one. But a rejected number may only be out of range.
     let misread = message.alternatives.iter().zip(arrivals).filter(|(part, arrival)| {
         is_alike(part) && (*arrival == Arrival::Changed || *arrival == Arrival::Absent && is_number(part.binary))
     });
-    error_if_buffered::<T>(&message, &Vec::from_iter(misread.map(|(part, _)| part.clone())), budget).map_or(Ok(()), Err)
+    error_if_buffered(&message, &Vec::from_iter(misread.map(|(part, _)| part.clone())), budget, target)
+        .map_or(Ok(()), Err)
 }
 
-/// Returns an error that names those of the `parts` that a `T` reads from serde's buffer, if there are any.
-fn error_if_buffered<T: Serialize + DeserializeOwned>(
+/// Returns an error that names those of the `parts` that the target reads from serde's buffer, if there are any.
+fn error_if_buffered(
     message: &Opened<'_>,
     parts: &[Alternative<'_>],
     budget: Budget,
+    target: &dyn Target,
 ) -> Option<DecodeError> {
     if parts.is_empty() {
         return None;
     }
     // A type may panic when it multiplies a number that it has misread.
-    let buffered_at = by_sender(|| read::<T>(message, parts, budget, &by_result()).buffered_at);
+    let buffered_at = by_sender(|| read(message, parts, budget, target).buffered_at);
     let buffered = parts.iter().zip(buffered_at.into_iter().flatten().chain(repeat(true))).filter(|(_, it)| *it);
     let offsets = Vec::from_iter(buffered.map(|(part, _)| part.place.start));
     (!offsets.is_empty()).then(|| places::error(Cause::MisreadInMessagePack, message, offsets))

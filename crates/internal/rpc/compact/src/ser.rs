@@ -18,7 +18,12 @@ use self::{
     two_forms::TwoForms,
 };
 use crate::{
-    ENVELOPE_BYTES, Gaps, error::BoxedError, marker as m, message::write_envelope, shared, survey::null_some_count,
+    ENVELOPE_BYTES, Gaps,
+    error::BoxedError,
+    marker as m,
+    message::write_envelope,
+    shared,
+    survey::{self, Counts},
 };
 
 type Result<T = (), E = BoxedError> = std::result::Result<T, E>;
@@ -82,20 +87,27 @@ pub(crate) enum Tuples {
     Marked,
 }
 
-/// A decoded value that can be encoded again, so that it can be compared with the message from which it was decoded.
+/// A value of any type with `Serialize`, which can be compared with a message or with another value.
 pub(crate) trait Reencode {
     /// Encodes the value as a whole message. Returns `None` if that fails.
     ///
     /// A type of `proconsul-msgpack` is written as in JSON, which may lose information, so the message serves only for comparisons.
     fn reencode(&self, tuples: Tuples) -> Option<Vec<u8>>;
 
-    /// Returns true if the value has a `Some` whose content is nil.
-    fn has_null_some(&self) -> bool;
+    /// See [`survey::counts`].
+    fn counts(&self, is_human_readable: bool) -> Counts;
+
+    /// See [`survey::hash_parts`].
+    fn hash_parts(&self, hashes: &mut Vec<u64>) -> Result<(), EncodeError>;
 }
 
 impl<T: Serialize> Reencode for T {
-    fn has_null_some(&self) -> bool {
-        null_some_count(self, true) > 0
+    fn counts(&self, is_human_readable: bool) -> Counts {
+        survey::counts(self, is_human_readable)
+    }
+
+    fn hash_parts(&self, hashes: &mut Vec<u64>) -> Result<(), EncodeError> {
+        survey::hash_parts(self, hashes)
     }
 
     fn reencode(&self, tuples: Tuples) -> Option<Vec<u8>> {

@@ -44,24 +44,32 @@ pub struct ByteStrings {
 
 /// Returns true if a part of the value has two forms, one for human-readable formats and one for others, as an address has.
 pub fn has_two_forms<T: Serialize + ?Sized>(value: &T) -> bool {
-    let mut survey = Survey::<NoHash>::new(false);
-    survey.walk(value);
-    survey.has_two_forms.get()
+    counts(value, false).has_two_forms
 }
 
 /// Counts the byte strings that a value writes to a format that is human-readable, or is not. It stops where `Serialize` fails.
 pub fn byte_strings<T: Serialize + ?Sized>(value: &T, is_human_readable: bool) -> ByteStrings {
-    let mut survey = Survey::<NoHash>::new(is_human_readable);
-    survey.walk(value);
-    survey.byte_strings
+    counts(value, is_human_readable).byte_strings
 }
 
-/// Counts the values such as `Some(None)` and `Some(())` that `value` writes to a format that is human-readable, or is not. It stops where
-/// `Serialize` fails.
-pub(crate) fn null_some_count<T: Serialize + ?Sized>(value: &T, is_human_readable: bool) -> usize {
+/// What a value contains that MessagePack may not carry.
+#[derive(Clone, Copy)]
+pub(crate) struct Counts {
+    pub(crate) has_two_forms: bool,
+    pub(crate) byte_strings: ByteStrings,
+    /// The number of values such as `Some(None)` and `Some(())`, which MessagePack and JSON write as nil.
+    pub(crate) null_some: usize,
+}
+
+/// Walks through `value` as a human-readable or a binary format does, and counts what it contains. It stops where `Serialize` fails.
+pub(crate) fn counts<T: Serialize + ?Sized>(value: &T, is_human_readable: bool) -> Counts {
     let mut survey = Survey::<NoHash>::new(is_human_readable);
     survey.walk(value);
-    survey.null_some_count
+    Counts {
+        has_two_forms: survey.has_two_forms.get(),
+        byte_strings: survey.byte_strings,
+        null_some: survey.null_some_count,
+    }
 }
 
 /// Appends a hash for each outermost value within `value` whose `Serialize` calls `is_human_readable`. The hash is of what that value

@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use crate::{
     Budget, DecodeError, Offers,
     appendix::{Alternative, Opened, Status},
-    de::{Check, Decoded, read},
+    de::{Check, Decoded, Target, TargetOf, Value, read, read_plain},
     error::Cause,
     exact::lacks_readable,
     marker as m, places,
@@ -38,9 +38,20 @@ const PROBED_BYTES_MAX: usize = 32 << 20;
 /// # Errors
 /// As [`decode_verified`](crate::decode_verified), or `T` may have misread the binary representation of a value that serde buffered.
 pub fn decode<T: DeserializeOwned>(message: &[u8], budget: Budget) -> Result<T, DecodeError> {
-    let message = Opened::of(message)?;
-    let (all, read) = (&message.alternatives, |chosen: &[_]| read::<T>(&message, chosen, budget, &Check::None));
-    if all.is_empty() || message.status == Status::Settled {
+    let (message, target) = (Opened::of(message)?, TargetOf::unverified(Check::None));
+    if message.alternatives.is_empty() {
+        return read_plain(&message, budget, &target);
+    }
+    target.restore(decode_with_alternatives(&message, budget, &target))
+}
+
+fn decode_with_alternatives<'t>(
+    message: &Opened<'_>,
+    budget: Budget,
+    target: &'t dyn Target,
+) -> Result<Value<'t>, DecodeError> {
+    let (all, read) = (&message.alternatives, |chosen: &[_]| read(message, chosen, budget, target));
+    if message.status == Status::Settled {
         return read(all).result;
     }
     let readable = || if lacks_readable(all) { Err(Cause::NoReadableForm.into()) } else { read(&[]).result };
@@ -67,7 +78,7 @@ pub fn decode<T: DeserializeOwned>(message: &[u8], budget: Budget) -> Result<T, 
     let read_with = |more: &[Alternative<'_>]| {
         let mut chosen = [&certain, more].concat();
         chosen.sort_unstable_by_key(|part| part.place.start);
-        crate::de::read::<T>(&message, &chosen, budget, &Check::None)
+        crate::de::read(message, &chosen, budget, target)
     };
     if buffered.is_empty() {
         return read_with(&[]).result.or_else(|_| readable());
@@ -78,10 +89,10 @@ pub fn decode<T: DeserializeOwned>(message: &[u8], budget: Budget) -> Result<T, 
         |more: &[Alternative<'_>]| Some(read_with(more)).filter(|it| it.result.is_ok()).map(|it| it.refusals.count);
     let with_texts = refusals(&[]);
     let is_unnoticed = |unfit: &[_]| with_texts.is_some() && refusals(unfit) == with_texts;
-    let interpreted = interpreted_parts(&message, buffered, is_unnoticed, |unfit| read(unfit).refusals.list_as_tag)?;
+    let interpreted = interpreted_parts(message, buffered, is_unnoticed, |unfit| read(unfit).refusals.list_as_tag)?;
     let exact = read_with(&interpreted);
     if exact.result.is_ok() && with_texts.is_some_and(|count| count != exact.refusals.count) {
-        return Err(misread(&message, &interpreted));
+        return Err(misread(message, &interpreted));
     }
     exact.result.or_else(|_| readable())
 }
@@ -150,15 +161,27 @@ pub fn decode_like<T: DeserializeOwned>(
 ) -> Result<T, DecodeError> {
     let opened = Opened::of(message)?;
     let offers = LazyCell::new(|| offers(message, budget));
-    let read = |parts: &[_]| read::<T>(&opened, parts, budget, &Check::Like(&|| Offers::clone(&offers)));
+    let clone_offers = || Offers::clone(&offers);
+    let target = TargetOf::unverified(Check::Like(&clone_offers));
+    target.restore(decode_as_offered(&opened, budget, &target, &|index| offers.direct.get(index) == Some(&true)))
+}
+
+/// Does the work of [`decode_like`]. `is_direct` returns true if the second type reads the binary value with this index directly.
+fn decode_as_offered<'t>(
+    opened: &Opened<'_>,
+    budget: Budget,
+    target: &'t dyn Target,
+    is_direct: &dyn Fn(usize) -> bool,
+) -> Result<Value<'t>, DecodeError> {
+    let read = |parts: &[_]| read(opened, parts, budget, target);
     let Decoded { result, buffered_at, refusals, .. } = read(&opened.alternatives);
-    let is_doubtful = |index: usize| buffered_at[index] && offers.direct.get(index) == Some(&true);
+    let is_doubtful = |index: usize| buffered_at[index] && is_direct(index);
     if result.is_err() || !(0..buffered_at.len()).any(is_doubtful) {
         return result;
     }
-    // Serde has buffered some binary values, and its buffer claims to be human-readable, so `T` may have misread them. Even a type that
-    // accepts both a text and a number may read the number in another unit there. So `T` must not interpret such a value at all: decode
-    // again with a dummy in its place, and require that `T` behaves alike.
+    // Serde has buffered some binary values, and its buffer claims to be human-readable, so the target may have misread them. Even a type that
+    // accepts both a text and a number may read the number in another unit there. So the target must not interpret such a value at all:
+    // decode again with a dummy in its place, and require that the target behaves alike.
     let (mut replaced, mut doubtful) = (opened.alternatives.clone(), Vec::new());
     for (_, part) in replaced.iter_mut().enumerate().filter(|(index, _)| is_doubtful(*index)) {
         part.binary = UNFIT_PART;
@@ -168,6 +191,6 @@ pub fn decode_like<T: DeserializeOwned>(
     if probe.result.is_ok() && probe.refusals.trace == refusals.trace {
         result
     } else {
-        Err(misread(&opened, &doubtful))
+        Err(misread(opened, &doubtful))
     }
 }

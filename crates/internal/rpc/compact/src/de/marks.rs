@@ -6,11 +6,11 @@
 //!
 //! For the remaining marks the message is decoded again, and the type must accept the `Some`. In a partial update, `Some(None)` erases a
 //! field and `None` leaves it unchanged, so a type such as `Option<u32>` gets an error and not `None`.
-use serde::de::{DeserializeOwned, Visitor};
+use serde::de::Visitor;
 
 use super::{
-    Decoder, Result,
-    passes::{Check, Hints, NO_HINTS, Pass, Passes, without},
+    Check, Decoder, Result,
+    passes::{Hints, NO_HINTS, Pass, Passes, without},
 };
 use crate::{compare::compare, error::Cause};
 
@@ -35,10 +35,10 @@ impl<'de> Decoder<'de> {
     }
 }
 
-impl<T: DeserializeOwned> Passes<'_, T> {
+impl<'t> Passes<'_, 't> {
     /// Decodes the message again if it has values such as `Some(None)` whose `Some` the attempt `plain` has lost. That attempt has read
     /// each of them as plain nil.
-    pub(super) fn with_marks(&self, mut plain: Pass<T>) -> Pass<T> {
+    pub(super) fn with_marks(&self, mut plain: Pass<'t>) -> Pass<'t> {
         if plain.seen.marks.is_empty() || plain.is_too_large() {
             return plain;
         }
@@ -75,18 +75,18 @@ impl<T: DeserializeOwned> Passes<'_, T> {
     ///
     /// An untagged enum and a flattened `Option` discard an error, and give another variant or `None`. So an error that `baseline` did not
     /// have counts as a loss, unless the serialized result has every `Some`.
-    fn unless_lost(&self, pass: Pass<T>, baseline: Option<&Pass<T>>, untyped: &[usize]) -> Pass<T> {
+    fn unless_lost(&self, pass: Pass<'t>, baseline: Option<&Pass<'t>>, untyped: &[usize]) -> Pass<'t> {
         let harmless_refusals = baseline.map_or(0, |baseline| baseline.seen.refusals.count);
-        let cleared = match (&pass.result, self.check) {
+        let cleared = match (&pass.result, self.target.check()) {
             (Err(error), _) if error.is_too_large() => return pass,
             // Decoding has failed before it reached these `Some` markers, so they are not the cause.
             (Err(_), _) => without(untyped, &pass.seen.marks),
             _ if pass.seen.refusals.count <= harmless_refusals => return pass,
-            (Ok(value), Check::Result(view)) => {
-                let baseline = baseline.and_then(|baseline| baseline.result.as_ref().ok()).map(view);
+            (Ok(value), Check::Result) => {
+                let baseline = baseline.and_then(|baseline| baseline.result.as_ref().ok()).map(|value| value.view());
                 // An untagged enum's variant that keeps every `Some(None)` but drops another field has lost data too, so it is not
                 // accepted.
-                let comparison = compare(self.message, view(value), baseline, untyped);
+                let comparison = compare(self.message, value.view(), baseline, untyped);
                 comparison
                     .filter(|it| it.is_consistent || it.confirmed != untyped)
                     .map(|it| it.confirmed)
@@ -101,10 +101,10 @@ impl<T: DeserializeOwned> Passes<'_, T> {
     /// Returns the ascending offsets of the `Some` markers (as in `Some(None)`) that the type does not need.
     ///
     /// The attempt `plain` has read them as plain nil, and its result has the `Some` anyway, for example from a `deserialize_with`.
-    pub(super) fn redundant_marks(&self, plain: &Pass<T>) -> Vec<usize> {
-        match (self.check, &plain.result) {
-            (Check::Result(view), Ok(value)) if view(value).has_null_some() => {
-                compare(self.message, view(value), None, &plain.seen.marks).map(|it| it.confirmed).unwrap_or_default()
+    pub(super) fn redundant_marks(&self, plain: &Pass<'t>) -> Vec<usize> {
+        match (self.target.check(), &plain.result) {
+            (Check::Result, Ok(value)) if value.view().counts(true).null_some > 0 => {
+                compare(self.message, value.view(), None, &plain.seen.marks).map(|it| it.confirmed).unwrap_or_default()
             }
             (Check::Like(offers), _) => offers().ignored_marks,
             _ => Vec::new(),

@@ -10,14 +10,14 @@
 //! field as the message. If it does not, the offer is *withdrawn*: the next pass gives the type a list or a string instead.
 use serde::de::DeserializeOwned;
 
-use super::{Budget, Decoder, Result};
+use super::{Budget, Check, Decoder, Result, Target, TargetOf, Value};
 use crate::{
     appendix::{Alternative, Opened, Substitution},
     compare::compare,
     error::{Cause, Refusals},
     places,
     reader::PRECISE_NUMBER,
-    ser::{Reencode, Tuples},
+    ser::Tuples,
     table::Table,
 };
 
@@ -26,20 +26,6 @@ use crate::{
 ///
 /// The decoder checks how such a byte string was read, and normally trusts a longer one.
 const ID_BYTES_MAX: usize = 1024;
-
-/// How the decoder finds out whether a `T` has misread a byte string, a numeric map key or a `Some(None)`, as can happen under `tag`,
-/// `untagged` and `flatten`.
-pub(crate) enum Check<'a, T> {
-    /// The decoded `T` is serialized again, and the output is compared with the received message.
-    Result(fn(&T) -> &dyn Reencode),
-    /// `T` has no `Serialize`, so its result cannot be checked.
-    ///
-    /// It gets byte strings and map keys in the forms that were verified for another type that reads the same message, as when a middleware
-    /// layer follows the handler's argument type.
-    Like(&'a dyn Fn() -> Offers),
-    /// `T` has no `Serialize`, so the only evidence of a misread value is the errors that are created while decoding.
-    None,
-}
 
 /// Says which byte strings and numeric map keys of a message are passed unchanged to a type that calls `deserialize_any`. The others are
 /// passed as lists of numbers and as strings, as in JSON.
@@ -204,8 +190,8 @@ pub(super) struct Input<'de> {
     pub(super) budget: Budget,
 }
 
-pub(crate) struct Decoded<T> {
-    pub(crate) result: Result<T>,
+pub(crate) struct Decoded<'t> {
+    pub(crate) result: Result<Value<'t>>,
     /// The type has asked whether the format is human-readable.
     pub(crate) has_asked: bool,
     /// For each binary representation that was decoded, whether the type has called `is_human_readable` there. serde does not call it while
@@ -219,19 +205,19 @@ pub(crate) struct Decoded<T> {
 }
 
 /// Decodes a message, with the binary representations in `chosen` substituted for the human-readable representations of the same values.
-#[inline]
-pub(crate) fn read<T: DeserializeOwned>(
+pub(crate) fn read<'t>(
     message: &Opened<'_>,
     chosen: &[Alternative<'_>],
     budget: Budget,
-    check: &Check<'_, T>,
-) -> Decoded<T> {
+    target: &'t dyn Target,
+) -> Decoded<'t> {
     let substituted = (!chosen.is_empty()).then(|| message.substituted(chosen));
     let (value, binary) = substituted.as_ref().map_or((message.value, &[][..]), |(value, binary)| (value, binary));
     let input = Input { value, table: message.table, binary, budget };
-    let mut pass = Pass::run(input, NO_HINTS.clone());
+    let passes = Passes { message, input, target };
+    let mut pass = passes.run(NO_HINTS.clone());
     if pass.result.is_err() || pass.seen.needs_check() {
-        pass = Passes { message, input, check }.after(pass);
+        pass = passes.after(pass);
     }
     Decoded {
         result: pass.result,
@@ -250,29 +236,44 @@ pub(crate) fn read<T: DeserializeOwned>(
 /// Decodes a message without substituting any binary representations, and returns only the result. Collecting the observations that
 /// [`read`] also returns would cost more than decoding a small value.
 #[inline]
-pub(crate) fn read_plain<T: DeserializeOwned>(message: &Opened<'_>, budget: Budget, check: &Check<'_, T>) -> Result<T> {
+pub(crate) fn read_plain<T: DeserializeOwned>(
+    message: &Opened<'_>,
+    budget: Budget,
+    target: &TargetOf<'_, T>,
+) -> Result<T> {
     let input = Input { value: message.value, table: message.table, binary: &[], budget };
     let mut decoder = Decoder::new(input, &NO_HINTS);
     let mut result = decoder.pass();
     if result.is_err() || decoder.seen.as_deref().is_some_and(Seen::needs_check) {
-        let first = Pass { result, hints: NO_HINTS.clone(), seen: decoder.take_seen() };
-        result = Passes { message, input: decoder.input, check }.after(first).result;
+        result = target.restore(read_again(message, &mut decoder, target, target.erase(result)));
     }
     result
 }
 
-/// Returns the ascending offsets of the `Some` markers (as in `Some(None)`) that a `T` does not need, because it reads the same value
+/// Decodes a message again after `decoder` has made the first attempt, with this `result`.
+#[cold]
+fn read_again<'t>(
+    message: &Opened<'_>,
+    decoder: &mut Decoder<'_>,
+    target: &'t dyn Target,
+    result: Result<Value<'t>>,
+) -> Result<Value<'t>> {
+    let first = Pass { result, hints: NO_HINTS.clone(), seen: decoder.take_seen() };
+    Passes { message, input: decoder.input, target }.after(first).result
+}
+
+/// Returns the ascending offsets of the `Some` markers (as in `Some(None)`) that the target does not need, because it reads the same value
 /// without them.
-pub(crate) fn redundant_marks<T: DeserializeOwned>(message: &Opened<'_>, check: &Check<'_, T>) -> Vec<usize> {
+pub(crate) fn redundant_marks(message: &Opened<'_>, target: &dyn Target) -> Vec<usize> {
     let input = Input { value: message.value, table: message.table, binary: &[], budget: Budget::of_reply(usize::MAX) };
-    let passes = Passes { message, input, check };
+    let passes = Passes { message, input, target };
     passes.redundant_marks(&passes.with_offers(passes.run(NO_HINTS.clone())))
 }
 
 impl Decoder<'_> {
     /// Makes one attempt to decode the message: reads its table of struct field names, and then its whole value.
     #[cfg_attr(not(debug_assertions), inline(always))]
-    fn pass<T: DeserializeOwned>(&mut self) -> Result<T> {
+    pub(super) fn pass<T: DeserializeOwned>(&mut self) -> Result<T> {
         if !self.input.table.is_empty() {
             self.reader.shapes = Table::read(self.input.table, &mut self.budget)?;
         }
@@ -302,19 +303,13 @@ impl Decoder<'_> {
     }
 }
 
-pub(super) struct Pass<T> {
-    pub(super) result: Result<T>,
+pub(super) struct Pass<'t> {
+    pub(super) result: Result<Value<'t>>,
     pub(super) hints: Hints,
     pub(super) seen: Seen,
 }
 
-impl<T: DeserializeOwned> Pass<T> {
-    fn run(input: Input<'_>, hints: Hints) -> Self {
-        let mut decoder = Decoder::new(input, &hints);
-        let (result, seen) = (decoder.pass(), decoder.take_seen());
-        Self { result, hints, seen }
-    }
-
+impl Pass<'_> {
     pub(super) fn is_too_large(&self) -> bool {
         self.result.as_ref().is_err_and(|error| error.is_too_large())
     }
@@ -324,27 +319,27 @@ impl<T: DeserializeOwned> Pass<T> {
 ///
 /// The number of attempts is limited: each retry changes a setting for good, a program has only so many struct visitors, and the sets of
 /// byte strings and map keys that are passed unconverted shrink at most twice each.
-pub(super) struct Passes<'a, T> {
+pub(super) struct Passes<'a, 't> {
     pub(super) message: &'a Opened<'a>,
     input: Input<'a>,
-    pub(super) check: &'a Check<'a, T>,
+    pub(super) target: &'t dyn Target,
 }
 
-impl<T: DeserializeOwned> Passes<'_, T> {
+impl<'t> Passes<'_, 't> {
     #[cold]
-    fn after(&self, first: Pass<T>) -> Pass<T> {
+    fn after(&self, first: Pass<'t>) -> Pass<'t> {
         self.with_marks(self.with_offers(first))
     }
 
     /// Decides, by decoding again as needed, which byte strings and numeric map keys the type gets as they were sent. It gets the others as
     /// lists and strings, as in JSON.
-    pub(super) fn with_offers(&self, first: Pass<T>) -> Pass<T> {
+    pub(super) fn with_offers(&self, first: Pass<'t>) -> Pass<'t> {
         let pass = self.until_decoded(first);
         if pass.result.is_err() {
             return pass;
         }
-        match self.check {
-            Check::Result(view) => self.until_confirmed(pass, *view),
+        match self.target.check() {
+            Check::Result => self.until_confirmed(pass),
             Check::Like(offers) => {
                 let alike = self.until_decoded(self.run(Hints { offers: offers(), ..pass.hints.clone() }));
                 if alike.result.is_ok() { self.without_positions(alike) } else { self.unchecked(pass) }
@@ -353,14 +348,16 @@ impl<T: DeserializeOwned> Passes<'_, T> {
         }
     }
 
-    pub(super) fn run(&self, hints: Hints) -> Pass<T> {
-        Pass::run(self.input, hints)
+    pub(super) fn run(&self, hints: Hints) -> Pass<'t> {
+        let mut decoder = Decoder::new(self.input, &hints);
+        let (result, seen) = (self.target.decode(&mut decoder), decoder.take_seen());
+        Pass { result, hints, seen }
     }
 
     /// Repeats a failed attempt to decode the message, with one more setting changed each time, such as passing byte strings as lists.
     ///
     /// It stops at success, at the memory limit, or when no change is left to try.
-    fn until_decoded(&self, mut pass: Pass<T>) -> Pass<T> {
+    fn until_decoded(&self, mut pass: Pass<'t>) -> Pass<'t> {
         let mut with_numeric_keys = None;
         while !pass.is_too_large() {
             let Pass { result, hints, seen } = &mut pass;
@@ -391,22 +388,22 @@ impl<T: DeserializeOwned> Passes<'_, T> {
         pass
     }
 
-    fn has_precise_number(&self, result: &Result<T>) -> bool {
-        let (Check::Result(view), Ok(value)) = (self.check, result) else { return false };
-        let (message, name) = (view(value).reencode(Tuples::Plain).unwrap_or_default(), PRECISE_NUMBER.as_bytes());
+    fn has_precise_number(&self, result: &Result<Value<'_>>) -> bool {
+        let (Check::Result, Ok(value)) = (self.target.check(), result) else { return false };
+        let (message, name) = (value.view().reencode(Tuples::Plain).unwrap_or_default(), PRECISE_NUMBER.as_bytes());
         Opened::of(&message).is_ok_and(|message| message.table.windows(name.len()).any(|window| window == name))
     }
 
     /// Checks that each byte string and numeric key that was passed unconverted is in the same field of the result as of the message.
     ///
     /// Any that is not is converted to a list or a string, as in JSON, and the message is decoded and checked again.
-    fn until_confirmed(&self, mut pass: Pass<T>, view: fn(&T) -> &dyn Reencode) -> Pass<T> {
+    fn until_confirmed(&self, mut pass: Pass<'t>) -> Pass<'t> {
         while let Pass { result: Ok(value), hints, seen } = &mut pass
             && !seen.is_certain()
         {
             let mut offered = [&seen.bytes[..], &seen.keys].concat();
             offered.sort_unstable();
-            let comparison = compare(self.message, view(value), None, &offered);
+            let comparison = compare(self.message, value.view(), None, &offered);
             let (is_equal, confirmed) = comparison.map(|it| (it.is_equal, it.confirmed)).unwrap_or_default();
             // Convert byte strings to lists first, and map keys to strings only if that is not enough. Most types also read bytes from a
             // list, but a buffered numeric key cannot be read from a string.
@@ -424,14 +421,14 @@ impl<T: DeserializeOwned> Passes<'_, T> {
             // so try that too.
             let offers = Offers { keys: Some(Vec::new()), ..hints.offers.clone() };
             let as_text = self.run(Hints { offers, ..hints.clone() });
-            let baseline = as_text.result.as_ref().ok().map(view);
+            let baseline = as_text.result.as_ref().ok().map(|value| value.view());
             let parsed = baseline.and_then(|baseline| compare(self.message, baseline, None, &seen.keys));
             let with_every_key = parsed.as_ref().filter(|it| it.confirmed == seen.keys);
             // Prefer the result with string keys if only the result with numeric keys lacks some other field.
             if !is_equal
                 && baseline.is_some()
                 && (with_every_key.is_some_and(|it| it.is_equal)
-                    || !compare(self.message, view(value), baseline, &[]).is_some_and(|it| it.is_consistent))
+                    || !compare(self.message, value.view(), baseline, &[]).is_some_and(|it| it.is_consistent))
             {
                 pass = as_text;
                 continue;
@@ -440,7 +437,7 @@ impl<T: DeserializeOwned> Passes<'_, T> {
             // enum have read them, nothing shows which variant was sent.
             if with_every_key.is_some_and(|it| it.is_equal == is_equal) {
                 let in_both_forms = self.run(Hints { repeats_keys_as_text: true, ..hints.clone() }).result.ok();
-                let kept = in_both_forms.and_then(|value| compare(self.message, view(&value), None, &seen.keys));
+                let kept = in_both_forms.and_then(|value| compare(self.message, value.view(), None, &seen.keys));
                 let ambiguous = without(&seen.keys, &kept.map(|it| it.confirmed).unwrap_or_default());
                 if !ambiguous.is_empty() {
                     return self.failed(Cause::MixedKeys, ambiguous, pass);
@@ -464,7 +461,7 @@ impl<T: DeserializeOwned> Passes<'_, T> {
     ///
     /// The result cannot be compared with the message, so the only evidence is the errors that visitors create, even if an untagged enum or
     /// a flattened `Option` then discards them.
-    fn unchecked(&self, pass: Pass<T>) -> Pass<T> {
+    fn unchecked(&self, pass: Pass<'t>) -> Pass<'t> {
         let pass = self.with_wanted_blobs(self.without_positions(self.with_wanted_keys(pass)));
         if pass.result.is_err() || pass.seen.blobs.len() == pass.seen.bytes.len() {
             return pass;
@@ -489,7 +486,7 @@ impl<T: DeserializeOwned> Passes<'_, T> {
     /// Returns true if a type that wants a string may have rejected a map key that was passed as a number or a bool.
     ///
     /// That need not fail the decoding: an untagged enum then takes a later variant, and a flattened `Option` becomes `None`.
-    fn has_refused_key(&self, pass: &Pass<T>) -> bool {
+    fn has_refused_key(&self, pass: &Pass<'t>) -> bool {
         if pass.seen.keys.is_empty() || pass.seen.refusals.scalar_kinds == 0 {
             return false;
         }
@@ -503,7 +500,7 @@ impl<T: DeserializeOwned> Passes<'_, T> {
     ///
     /// That variant may parse the strings, and may be the variant that was sent. A `serde_json::Value` does not count, because it is the
     /// usual last variant for anything unknown.
-    fn has_variant_for_string_keys(&self, pass: &Pass<T>) -> bool {
+    fn has_variant_for_string_keys(&self, pass: &Pass<'t>) -> bool {
         if pass.seen.keys.is_empty() {
             return false;
         }
@@ -517,7 +514,7 @@ impl<T: DeserializeOwned> Passes<'_, T> {
 
     /// Returns true if a long byte string was rejected by a type that would accept a list of numbers, such as `Vec<u8>` in an untagged
     /// enum.
-    fn has_refused_blob(&self, pass: &Pass<T>) -> bool {
+    fn has_refused_blob(&self, pass: &Pass<'t>) -> bool {
         if pass.seen.blobs.is_empty() || pass.seen.refusals.bytes == 0 {
             return false;
         }
@@ -537,7 +534,7 @@ impl<T: DeserializeOwned> Passes<'_, T> {
 
     /// Decodes again with all numeric map keys as strings, if a visitor has rejected such a key. Fails instead if one visitor may need a
     /// key as a number and another as a string.
-    fn with_wanted_keys(&self, mut pass: Pass<T>) -> Pass<T> {
+    fn with_wanted_keys(&self, mut pass: Pass<'t>) -> Pass<'t> {
         let is_refused = self.has_refused_key(&pass);
         if !is_refused && !self.has_variant_for_string_keys(&pass) {
             return pass;
@@ -551,7 +548,7 @@ impl<T: DeserializeOwned> Passes<'_, T> {
 
     /// Decodes again with all long byte strings as lists of numbers, if a visitor that wants a list has rejected one. Fails instead if
     /// another visitor may need one as bytes.
-    fn with_wanted_blobs(&self, mut pass: Pass<T>) -> Pass<T> {
+    fn with_wanted_blobs(&self, mut pass: Pass<'t>) -> Pass<'t> {
         if pass.result.is_err() || !self.has_refused_blob(&pass) {
             return pass;
         }
@@ -563,14 +560,14 @@ impl<T: DeserializeOwned> Passes<'_, T> {
     }
 
     /// Replaces the result of a decoding attempt by an error that names the fields at these offsets in the message.
-    pub(super) fn failed(&self, cause: Cause, offsets: Vec<usize>, pass: Pass<T>) -> Pass<T> {
+    pub(super) fn failed(&self, cause: Cause, offsets: Vec<usize>, pass: Pass<'t>) -> Pass<'t> {
         Pass { result: Err(places::error(cause, self.message, offsets)), ..pass }
     }
 
     /// Detects whether serde has taken a numeric map key, such as 0, for the index of a struct field or an enum variant.
     ///
     /// If so, decodes again with small keys as `u32`, which serde does not accept as an index in buffered input.
-    fn without_positions(&self, pass: Pass<T>) -> Pass<T> {
+    fn without_positions(&self, pass: Pass<'t>) -> Pass<'t> {
         let takes_positions = pass.seen.has_small_key && pass.result.is_ok() && {
             let probe = self.run(Hints { key_form: KeyForm::Twice, ..pass.hints.clone() });
             probe.seen.refusals.repeated_key || probe.is_too_large()
