@@ -19,46 +19,11 @@ pub trait Encode {
     /// # Errors
     /// The codec cannot write the value; `out` may then hold a part of the value.
     fn encode(&self, out: &mut Vec<u8>) -> Result<(), EncodeError>;
-
-    /// Appends the value in the compact encoding, which `proconsul-rpc` peers can negotiate in place of MessagePack. Returns false if the
-    /// value must be sent as MessagePack.
-    #[doc(hidden)]
-    fn encode_compact(&self, _out: &mut Vec<u8>) -> Result<bool, EncodeError> {
-        Ok(false)
-    }
-
-    /// Fails if the value contains something like `Some(None)`. MessagePack would turn that into `None`, so only the compact encoding of
-    /// `proconsul-rpc` can represent it.
-    #[doc(hidden)]
-    fn check_no_null_some(&self) -> Result<(), EncodeError> {
-        Ok(())
-    }
-}
-
-/// Returns true if `T` is one of Consul's message types. Those are always sent as MessagePack, and never in the alternative (compact)
-/// encoding of `proconsul-rpc`.
-///
-/// The result is a constant, so the compiler omits the code of that encoding from the vtable of each of Consul's replies. If a compiler
-/// names the types differently, the program is only larger: the compact encoder also recognizes Consul's types by itself.
-#[inline]
-fn is_of_consul<T: ?Sized>() -> bool {
-    std::any::type_name::<T>().starts_with("proconsul_structs::")
 }
 
 impl<T: serde::Serialize + ?Sized> Encode for T {
     fn encode(&self, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         proconsul_msgpack::encode_into(out, self)
-    }
-
-    fn encode_compact(&self, out: &mut Vec<u8>) -> Result<bool, EncodeError> {
-        if is_of_consul::<T>() {
-            return Ok(false);
-        }
-        Ok(proconsul_compact::encode_into(out, self)? == proconsul_compact::EncodeVerdict::Written)
-    }
-
-    fn check_no_null_some(&self) -> Result<(), EncodeError> {
-        if is_of_consul::<T>() { Ok(()) } else { proconsul_compact::check_no_null_some(self) }
     }
 }
 

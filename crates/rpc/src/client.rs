@@ -1,4 +1,5 @@
 //! A client of a group of equivalent servers.
+pub(crate) mod argument; // the argument of a call by name
 mod body; // large arguments and replies, without copies
 pub(crate) mod builder; // collects servers and settings, and checks them
 mod changes; // the client's side of a watch
@@ -28,12 +29,12 @@ use std::{
 };
 
 use parking_lot::RwLock;
-use proconsul_netrpc::Encode;
 use proconsul_router::{Cause, Router, SendError, ServerView};
 use proconsul_types::Secret;
 use serde::de::DeserializeOwned;
 use tokio::task::JoinHandle;
 
+use self::argument::Encode;
 #[cfg(feature = "tls")]
 pub use self::own_dialler::OwnDialler;
 pub use self::{

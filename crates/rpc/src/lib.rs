@@ -7,14 +7,14 @@
 //! |---|---|
 //! | declare a service | [`service`], [`Message`], [`Streaming`], [`ItemSender`], [`SenderDropped`], [`Watched`], [`Result`], [`shared_bytes`] |
 //! | serve it | [`Server`], [`ServerBuilder`], [`Context`], [`Listener`], [`Limits`], [`YamuxConfig`], [`Registry`] |
-//! | call it | [`Client`], [`ClientBuilder`], [`CallOptions`], [`Changes`], [`DeadlineInheritance`], [`within_call`] |
+//! | call it | [`Client`], [`ClientBuilder`], [`CallOptions`], [`Changes`], [`Encode`], [`DeadlineInheritance`], [`within_call`] |
 //! | balance calls | [`Balance`], [`Balancer`], [`Candidate`], [`Split`], [`Priority`], [`is_server_fault`], [`FinalStatus`], [`ServerView`] |
 //! | retry calls | [`MethodConfig`], [`RetryPolicy`], [`Code`] |
 //! | handle errors | [`CallError`], [`TypedError`], [`NotLeader`], [`BuildError`], [`ConnectError`], [`BoxError`], [`EncodeError`] |
 //! | write a layer | [`Incoming`], [`Outgoing`], [`Response`], [`Next`], [`Denied`], [`guard`] |
 //! | rate-limit callers | [`LimitCallers`], [`LimitedCallers`], [`CallerRates`], [`LimitMode`], [`RateLimited`] |
 //! | change a service safely | [`Schema`], [`SchemaError`], [`ServiceClient`] |
-//! | serve closures without a trait | [`Service`], [`Method`], [`IntoShared`], [`Encode`] |
+//! | serve closures without a trait | [`Service`], [`Method`], [`IntoShared`] |
 //! | serve a custom protocol | [`OwnProtocol`], [`OwnConnection`], [`Route`] |
 #![cfg_attr(feature = "tls", doc = " | use TLS | [`Certificates`], [`PeerCertificate`], [`OwnDialler`], [`TestCa`] |")]
 #![cfg_attr(
@@ -47,6 +47,7 @@ mod watched; // values that blocking queries wait for
 pub use certificates::{Certificates, TestCa};
 #[cfg(feature = "tls")]
 pub use client::OwnDialler;
+pub use client::argument::Encode;
 pub use client::{
     CALL_TIMEOUT, CallOptions, Changes, Client, ClientBuilder, ConnectError, DeadlineInheritance, LOOKUP_INTERVAL,
     METADATA_BYTES_MAX, MethodConfig, Outgoing, TOKEN_BYTES_MAX,
@@ -66,7 +67,7 @@ pub use proconsul_layers::{CallerRates, LimitMode};
 pub use proconsul_msgpack::EncodeError;
 pub use proconsul_mux::driver::Registry;
 pub use proconsul_mux::{Route, driver::OwnProtocol};
-pub use proconsul_netrpc::{Encode, server::Limits};
+pub use proconsul_netrpc::server::Limits;
 pub use proconsul_router::{
     Balance, Balancer, Candidate, Code, FinalStatus, Priority, RetryPolicy, ServerView, Split, is_server_fault,
 };

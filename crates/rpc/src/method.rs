@@ -8,7 +8,7 @@ mod signature; // what a server and a client both know about a method
 use std::{fmt, future::Future, sync::Arc};
 
 use proconsul_msgpack::EncodeError;
-use proconsul_netrpc::{Encode, internal::Arity};
+use proconsul_netrpc::internal::Arity;
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
     de::{DeserializeOwned, IgnoredAny},
@@ -24,10 +24,7 @@ pub(crate) use self::{
     handler::{Failure, Start},
     replies::{Items, PollFrame},
 };
-use crate::{
-    Context, Result, Watched,
-    codec::{Codec, MESSAGE_BYTES},
-};
+use crate::{Context, Result, Watched, codec::Codec};
 
 /// A type that can be an argument or a reply of a service trait. It is implemented for every type that meets its bounds, so you only need
 /// to derive `Serialize` and `Deserialize`.
@@ -155,12 +152,6 @@ impl fmt::Debug for Method {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Method").field("name", &self.name()).finish_non_exhaustive()
     }
-}
-
-pub(crate) fn encode(value: &(impl Encode + ?Sized)) -> Result<Vec<u8>, EncodeError> {
-    let mut bytes = Vec::with_capacity(MESSAGE_BYTES);
-    value.encode(&mut bytes)?;
-    Ok(bytes)
 }
 
 /// The argument of a method without parameters. It is written as Go writes an empty struct, and any value is read as it.

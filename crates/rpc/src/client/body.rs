@@ -9,11 +9,9 @@ use parking_lot::Mutex;
 use proconsul_budget::LARGE_REQUEST_BYTES;
 use proconsul_compact::{ENVELOPE_BYTES, Gaps, SHARED_BYTES_MIN, Version, counted_bytes, recycled};
 use proconsul_msgpack::EncodeError;
-use proconsul_netrpc::{
-    Encode,
-    internal::{Form, Payload, Payloads},
-};
+use proconsul_netrpc::internal::{Form, Payload, Payloads};
 
+use super::argument::Encode;
 use crate::{
     CallError, Message,
     codec::{Codec, MESSAGE_BYTES, with_remedy},
@@ -86,9 +84,8 @@ impl EncodedForms {
     /// If the compact encoding exceeds `max` bytes, the call fails even if MessagePack would be short enough. A generated client falls back
     /// to MessagePack after a trial decode, but this argument has no `Deserialize` to check the result with.
     pub(super) fn by_name(argument: &dyn Encode, max: usize) -> Result<Self, CallError> {
-        let declared = argument
-            .check_no_null_some()
-            .and_then(|()| crate::method::encode(argument).map(payload_of).map_err(with_remedy));
+        let mut messagepack = Vec::with_capacity(MESSAGE_BYTES);
+        let declared = argument.encode(&mut messagepack).map(|()| payload_of(messagepack)).map_err(with_remedy);
         let mut encoded = Vec::with_capacity(MESSAGE_BYTES);
         let compact = argument
             .encode_compact(&mut encoded)

@@ -4,10 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use proconsul_compact::lending;
-use proconsul_netrpc::{
-    Encode,
-    internal::{CallHeader, Payloads},
-};
+use proconsul_netrpc::internal::{CallHeader, Payloads};
 use proconsul_router::{
     SendOptions,
     internal::{Content, OpenedStream, RouterExt, RpcRequest, Target, TimeLimits, error_body, open_stream},
@@ -16,6 +13,7 @@ use serde::de::DeserializeOwned;
 
 use super::{
     CallOptions, Client, Outgoing, Servers,
+    argument::Encode,
     body::{EncodedForms, OwnedArgument},
     call_error,
     time_limits::CallLimits,

@@ -56,7 +56,7 @@ fn serdes_buffer_refuses_wide_numbers_in_both_directions() {
     assert!(asked.contains("128 is not supported"), "{asked}");
 }
 
-/// `visit_text_or_bytes` of `proconsul-msgpack`, `is_of_consul` of `proconsul-netrpc`, and the tracer of the schema.
+/// `visit_text_or_bytes` of `proconsul-msgpack`, and the tracer of the schema.
 #[test]
 fn type_names_have_their_crates_and_modules() {
     assert_eq!(type_name::<serde_json::Value>(), "serde_json::value::Value");
