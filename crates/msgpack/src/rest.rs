@@ -295,7 +295,7 @@ fn next_known_field<'de, A: MapAccess<'de>>(
     field_number: fn(&[u8]) -> Option<usize>,
     rest: &mut Rest,
 ) -> Result<Option<usize>, A::Error> {
-    while let Some(key) = map.next_key_seed(Key(field_number))? {
+    while let Some(key) = map.next_key_seed(KnownKeySeed(field_number))? {
         match key {
             Ok(number) => return Ok(Some(number)),
             Err(key) => rest.insert(key, map.next_value()?),
@@ -305,9 +305,9 @@ fn next_known_field<'de, A: MapAccess<'de>>(
 }
 
 /// Reads a key as the number of its field, or as its bytes if it is unknown.
-struct Key(fn(&[u8]) -> Option<usize>);
+struct KnownKeySeed(fn(&[u8]) -> Option<usize>);
 
-impl<'de> DeserializeSeed<'de> for Key {
+impl<'de> DeserializeSeed<'de> for KnownKeySeed {
     type Value = Result<usize, GoStr>;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Self::Value, D::Error> {
@@ -315,7 +315,7 @@ impl<'de> DeserializeSeed<'de> for Key {
     }
 }
 
-impl Visitor<'_> for Key {
+impl Visitor<'_> for KnownKeySeed {
     type Value = Result<usize, GoStr>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -143,16 +143,16 @@ fn put_verbatim<T: Serialize + ?Sized>(out: &mut Vec<u8>, value: &T) -> Result<(
 
 /// Kind of container, which decides the form of its header.
 #[derive(Clone, Copy)]
-enum Shape {
+enum ContainerKind {
     List,
     Map,
 }
 
 #[inline]
-fn put_header(out: &mut Vec<u8>, shape: Shape, len: usize) -> Result<()> {
+fn put_header(out: &mut Vec<u8>, shape: ContainerKind, len: usize) -> Result<()> {
     let (fix, marker16, marker32) = match shape {
-        Shape::List => (m::FIXLIST, m::LIST16, m::LIST32),
-        Shape::Map => (m::FIXMAP, m::MAP16, m::MAP32),
+        ContainerKind::List => (m::FIXLIST, m::LIST16, m::LIST32),
+        ContainerKind::Map => (m::FIXMAP, m::MAP16, m::MAP32),
     };
     if len <= m::FIXLEN_MAX {
         out.push(fix | len as u8);
@@ -164,13 +164,13 @@ fn put_header(out: &mut Vec<u8>, shape: Shape, len: usize) -> Result<()> {
 impl<'a> ser::Serializer for Encoder<'a> {
     type Ok = ();
     type Error = EncodeError;
-    type SerializeSeq = Items<'a>;
-    type SerializeTuple = Items<'a>;
-    type SerializeTupleStruct = Items<'a>;
-    type SerializeTupleVariant = Items<'a>;
-    type SerializeMap = Items<'a>;
-    type SerializeStruct = Fields<'a>;
-    type SerializeStructVariant = Fields<'a>;
+    type SerializeSeq = ItemWriter<'a>;
+    type SerializeTuple = ItemWriter<'a>;
+    type SerializeTupleStruct = ItemWriter<'a>;
+    type SerializeTupleVariant = ItemWriter<'a>;
+    type SerializeMap = ItemWriter<'a>;
+    type SerializeStruct = StructWriter<'a>;
+    type SerializeStructVariant = StructWriter<'a>;
 
     fn is_human_readable(&self) -> bool {
         false
@@ -276,7 +276,7 @@ impl<'a> ser::Serializer for Encoder<'a> {
     }
 
     fn serialize_unit_struct(self, _name: &'static str) -> Result<()> {
-        put_header(self.out, Shape::Map, 0)
+        put_header(self.out, ContainerKind::Map, 0)
     }
 
     fn serialize_unit_variant(self, _name: &'static str, _index: u32, variant: &'static str) -> Result<()> {
@@ -298,21 +298,21 @@ impl<'a> ser::Serializer for Encoder<'a> {
         variant: &'static str,
         value: &T,
     ) -> Result<()> {
-        put_header(self.out, Shape::Map, 1)?;
+        put_header(self.out, ContainerKind::Map, 1)?;
         put_raw(self.out, variant.as_bytes())?;
         value.serialize(self)
     }
 
-    fn serialize_seq(self, len: Option<usize>) -> Result<Items<'a>> {
-        Items::begin(self.out, Shape::List, len)
+    fn serialize_seq(self, len: Option<usize>) -> Result<ItemWriter<'a>> {
+        ItemWriter::begin(self.out, ContainerKind::List, len)
     }
 
-    fn serialize_tuple(self, len: usize) -> Result<Items<'a>> {
-        Items::begin(self.out, Shape::List, Some(len))
+    fn serialize_tuple(self, len: usize) -> Result<ItemWriter<'a>> {
+        ItemWriter::begin(self.out, ContainerKind::List, Some(len))
     }
 
-    fn serialize_tuple_struct(self, _name: &'static str, len: usize) -> Result<Items<'a>> {
-        Items::begin(self.out, Shape::List, Some(len))
+    fn serialize_tuple_struct(self, _name: &'static str, len: usize) -> Result<ItemWriter<'a>> {
+        ItemWriter::begin(self.out, ContainerKind::List, Some(len))
     }
 
     fn serialize_tuple_variant(
@@ -321,20 +321,20 @@ impl<'a> ser::Serializer for Encoder<'a> {
         _index: u32,
         variant: &'static str,
         len: usize,
-    ) -> Result<Items<'a>> {
-        put_header(self.out, Shape::Map, 1)?;
+    ) -> Result<ItemWriter<'a>> {
+        put_header(self.out, ContainerKind::Map, 1)?;
         put_raw(self.out, variant.as_bytes())?;
-        Items::begin(self.out, Shape::List, Some(len))
+        ItemWriter::begin(self.out, ContainerKind::List, Some(len))
     }
 
-    fn serialize_map(self, len: Option<usize>) -> Result<Items<'a>> {
-        Items::begin(self.out, Shape::Map, len)
+    fn serialize_map(self, len: Option<usize>) -> Result<ItemWriter<'a>> {
+        ItemWriter::begin(self.out, ContainerKind::Map, len)
     }
 
     #[inline]
-    fn serialize_struct(self, _name: &'static str, len: usize) -> Result<Fields<'a>> {
-        put_header(self.out, Shape::Map, len)?;
-        Ok(Fields { out: self.out })
+    fn serialize_struct(self, _name: &'static str, len: usize) -> Result<StructWriter<'a>> {
+        put_header(self.out, ContainerKind::Map, len)?;
+        Ok(StructWriter { out: self.out })
     }
 
     fn serialize_struct_variant(
@@ -343,23 +343,23 @@ impl<'a> ser::Serializer for Encoder<'a> {
         _index: u32,
         variant: &'static str,
         len: usize,
-    ) -> Result<Fields<'a>> {
-        put_header(self.out, Shape::Map, 1)?;
+    ) -> Result<StructWriter<'a>> {
+        put_header(self.out, ContainerKind::Map, 1)?;
         put_raw(self.out, variant.as_bytes())?;
         self.serialize_struct(name, len)
     }
 }
 
 /// Writes the elements of a list, or the keys and values of a map, in the given order.
-pub(crate) struct Items<'a> {
+pub(crate) struct ItemWriter<'a> {
     out: &'a mut Vec<u8>,
-    shape: Shape,
+    shape: ContainerKind,
     /// Position of the header and number of items so far, if the length was not known beforehand.
     deferred_header: Option<(usize, usize)>,
 }
 
-impl<'a> Items<'a> {
-    fn begin(out: &'a mut Vec<u8>, shape: Shape, len: Option<usize>) -> Result<Self> {
+impl<'a> ItemWriter<'a> {
+    fn begin(out: &'a mut Vec<u8>, shape: ContainerKind, len: Option<usize>) -> Result<Self> {
         let deferred_header = match len {
             Some(len) => put_header(out, shape, len).map(|()| None)?,
             None => Some((out.len(), 0)),
@@ -381,8 +381,8 @@ impl<'a> Items<'a> {
     fn finish(self) -> Result<()> {
         let Some((at, count)) = self.deferred_header else { return Ok(()) };
         let len = match self.shape {
-            Shape::List => count,
-            Shape::Map => count / 2,
+            ContainerKind::List => count,
+            ContainerKind::Map => count / 2,
         };
         let mut header = Vec::with_capacity(5);
         put_header(&mut header, self.shape, len)?;
@@ -391,7 +391,7 @@ impl<'a> Items<'a> {
     }
 }
 
-impl ser::SerializeSeq for Items<'_> {
+impl ser::SerializeSeq for ItemWriter<'_> {
     type Ok = ();
     type Error = EncodeError;
 
@@ -405,7 +405,7 @@ impl ser::SerializeSeq for Items<'_> {
     }
 }
 
-impl ser::SerializeTuple for Items<'_> {
+impl ser::SerializeTuple for ItemWriter<'_> {
     type Ok = ();
     type Error = EncodeError;
 
@@ -418,7 +418,7 @@ impl ser::SerializeTuple for Items<'_> {
     }
 }
 
-impl ser::SerializeTupleStruct for Items<'_> {
+impl ser::SerializeTupleStruct for ItemWriter<'_> {
     type Ok = ();
     type Error = EncodeError;
 
@@ -431,7 +431,7 @@ impl ser::SerializeTupleStruct for Items<'_> {
     }
 }
 
-impl ser::SerializeTupleVariant for Items<'_> {
+impl ser::SerializeTupleVariant for ItemWriter<'_> {
     type Ok = ();
     type Error = EncodeError;
 
@@ -444,7 +444,7 @@ impl ser::SerializeTupleVariant for Items<'_> {
     }
 }
 
-impl ser::SerializeMap for Items<'_> {
+impl ser::SerializeMap for ItemWriter<'_> {
     type Ok = ();
     type Error = EncodeError;
 
@@ -471,11 +471,11 @@ impl ser::SerializeMap for Items<'_> {
 }
 
 /// Writes the fields of a structure in the given order; the derive passes them sorted.
-pub(crate) struct Fields<'a> {
+pub(crate) struct StructWriter<'a> {
     out: &'a mut Vec<u8>,
 }
 
-impl ser::SerializeStruct for Fields<'_> {
+impl ser::SerializeStruct for StructWriter<'_> {
     type Ok = ();
     type Error = EncodeError;
 
@@ -491,7 +491,7 @@ impl ser::SerializeStruct for Fields<'_> {
     }
 }
 
-impl ser::SerializeStructVariant for Fields<'_> {
+impl ser::SerializeStructVariant for StructWriter<'_> {
     type Ok = ();
     type Error = EncodeError;
 

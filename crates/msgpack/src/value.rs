@@ -135,9 +135,9 @@ struct ValueVisitor {
 }
 
 /// Reads a key of a map.
-struct Key(ValueVisitor);
+struct MapKeySeed(ValueVisitor);
 
-impl<'de> DeserializeSeed<'de> for Key {
+impl<'de> DeserializeSeed<'de> for MapKeySeed {
     type Value = Value;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
@@ -236,14 +236,14 @@ impl<'de> Visitor<'de> for ValueVisitor {
 
     fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Value, A::Error> {
         let mut map = Vec::new();
-        while let Some(key) = entries.next_key_seed(Key(self))? {
+        while let Some(key) = entries.next_key_seed(MapKeySeed(self))? {
             match key {
                 Value::Str(key) => map.push((key, entries.next_value()?)),
                 Value::F32(tag) => return Ok(Value::Ext { tag: tag as u8, data: share(entries.next_value()?) }),
                 key => {
                     let mut pairs: Vec<_> = map.into_iter().map(|(key, value)| (Value::Str(key), value)).collect();
                     pairs.push((key, entries.next_value()?));
-                    while let Some(key) = entries.next_key_seed(Key(self))? {
+                    while let Some(key) = entries.next_key_seed(MapKeySeed(self))? {
                         pairs.push((key, entries.next_value()?));
                     }
                     return Ok(Value::Pairs(pairs));

@@ -42,7 +42,7 @@ const RESPONSE_HEADER_BYTES_MAX: usize = HEADER_BYTES_MAX * 4;
 const READ_BYTES: usize = 16 * 1024;
 
 /// A function that reads from the stream, appends the bytes to a buffer, and returns their number. 0 means the end of the stream.
-type Read<IO> = fn(&mut IO, &mut Context<'_>, &mut BytesMut) -> Poll<io::Result<usize>>;
+type ReadFn<IO> = fn(&mut IO, &mut Context<'_>, &mut BytesMut) -> Poll<io::Result<usize>>;
 
 /// Client side of one net/rpc stream: one call at a time. It holds no buffer while it waits for a response, nor between calls.
 ///
@@ -51,7 +51,7 @@ type Read<IO> = fn(&mut IO, &mut Context<'_>, &mut BytesMut) -> Poll<io::Result<
 #[derive(Debug)]
 pub struct Client<IO> {
     io: IO,
-    read: Read<IO>,
+    read: ReadFn<IO>,
     seq: u64,
     input: BytesMut,
     /// True from the start of a call until its response has been read. If it is still true when the next call starts, the position in the
@@ -288,7 +288,7 @@ fn decode_response_header(header: &[u8]) -> Result<(ResponseHeader, ResponseFlag
     Ok((usual, ResponseFlags { is_refusal, is_token_kept }))
 }
 
-/// The [`Read`] function for an arbitrary `AsyncRead`.
+/// The [`ReadFn`] function for an arbitrary `AsyncRead`.
 fn poll_copy<IO: AsyncRead + Unpin>(
     io: &mut IO,
     cx: &mut Context<'_>,

@@ -139,10 +139,10 @@ pub fn read_request_header(data: &[u8]) -> Result<Option<(RequestHeader<'_>, usi
 }
 
 /// A parsed request header, the keys that proconsul adds if it has any, and its length in bytes.
-type Read<'b> = (RequestHeader<'b>, Option<Box<Additions>>, usize);
+type ParsedHeader<'b> = (RequestHeader<'b>, Option<Box<Additions>>, usize);
 
 /// Like [`read_request_header`], but also returns the keys that proconsul adds to Go's header.
-pub(crate) fn read_header_and_additions(data: &[u8]) -> Result<Option<Read<'_>>, DecodeError> {
+pub(crate) fn read_header_and_additions(data: &[u8]) -> Result<Option<ParsedHeader<'_>>, DecodeError> {
     if let Some(read) = read_usual(data) {
         return Ok(Some(read));
     }
@@ -226,7 +226,7 @@ const USUAL_METADATA_MAX: u32 = 32;
 ///
 /// Returns `None` if the header has any other layout or is incomplete. The caller then uses the general decoder.
 #[inline]
-fn read_usual(data: &[u8]) -> Option<Read<'_>> {
+fn read_usual(data: &[u8]) -> Option<ParsedHeader<'_>> {
     let (&keys @ 0x82..=0x8a, rest) = data.split_first()? else { return None };
     let (seq, rest) = read_uint(rest.strip_prefix(SEQ_KEY)?)?;
     let (method, mut rest) = read_raw(rest.strip_prefix(USUAL_METHOD)?)?;

@@ -71,7 +71,7 @@ enum Phase {
 
 /// The fields of a request header, with the method name resolved to its index in the method table.
 #[derive(Clone, Copy, Debug)]
-struct Asked {
+struct ResolvedHeader {
     method: u16,
     seq: RequestSeq,
     timeout: Option<Duration>,
@@ -80,7 +80,7 @@ struct Asked {
 /// A request with an incomplete body.
 #[derive(Debug)]
 struct Partial {
-    asked: Asked,
+    asked: ResolvedHeader,
     body: Body,
 }
 
@@ -193,7 +193,7 @@ impl Intake {
                 return Step::Refuse { seq: header.seq, method: GoStr::from(header.method.into_owned()), text };
             }
         };
-        let asked = Asked { method, seq: header.seq, timeout: header.timeout };
+        let asked = ResolvedHeader { method, seq: header.seq, timeout: header.timeout };
         if methods.mode == Mode::AnyName {
             self.additions.get_or_insert_default().method = Some(GoStr::from(header.method.into_owned()));
         }
@@ -218,13 +218,13 @@ impl Intake {
     #[inline]
     fn body<'d>(
         &mut self,
-        asked: Asked,
+        asked: ResolvedHeader,
         look: &Look,
         rest: &'d [u8],
         at: &mut usize,
         methods: &MethodTable,
     ) -> Step<'d> {
-        let Asked { method, seq, timeout } = asked;
+        let ResolvedHeader { method, seq, timeout } = asked;
         match look {
             Look::Wait => Step::Wait,
             Look::Measure => Step::Measure { method, bytes: rest },
@@ -253,7 +253,7 @@ impl Intake {
     /// The caller must pass those bytes to [`next`](Self::next) again, together with the bytes that follow.
     pub fn read_on(&mut self, method: u16, seq: RequestSeq, timeout: Option<Duration>, seen: usize) {
         if self.is_busy() {
-            let (asked, body) = (Asked { method, seq, timeout }, Body::Odd { seen, length: None });
+            let (asked, body) = (ResolvedHeader { method, seq, timeout }, Body::Odd { seen, length: None });
             self.phase = Phase::Partial(Box::new(Partial { asked, body }));
         }
     }
@@ -262,7 +262,7 @@ impl Intake {
     /// body, which has `length` bytes.
     pub fn postpone(&mut self, method: u16, seq: RequestSeq, timeout: Option<Duration>, length: usize) {
         if self.is_busy() {
-            let (asked, body) = (Asked { method, seq, timeout }, Body::Odd { seen: 0, length: Some(length) });
+            let (asked, body) = (ResolvedHeader { method, seq, timeout }, Body::Odd { seen: 0, length: Some(length) });
             self.phase = Phase::Partial(Box::new(Partial { asked, body }));
         }
     }
@@ -349,7 +349,7 @@ impl Intake {
     /// returns [`Step::Close`].
     pub fn give_up(&mut self, methods: &MethodTable, text: GoStr) -> Step<'static> {
         let Phase::Partial(partial) = &self.phase else { return self.close() };
-        let Asked { method, seq, .. } = partial.asked;
+        let ResolvedHeader { method, seq, .. } = partial.asked;
         self.refuse(methods, method, seq, text)
     }
 

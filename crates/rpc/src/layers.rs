@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use tower_layer::Layer;
 use tower_service::Service;
 
-use crate::{BoxError, method::Failure, watched::Subscription};
+use crate::{BoxError, method::HandlerFailure, watched::Subscription};
 
 pub(crate) type Calling = BoxFuture<'static, Result<Response, BoxError>>;
 
@@ -193,7 +193,7 @@ struct PassState {
     /// The complete failure of a net/rpc handler, stored while the user's tower layers see only its text.
     ///
     /// If they return that same error, the caller gets this failure. Any other error is attributed to a layer.
-    failure: Mutex<Option<Box<Failure>>>,
+    failure: Mutex<Option<Box<HandlerFailure>>>,
 }
 
 impl Passes {
@@ -234,13 +234,13 @@ impl Passes {
     ///
     /// The failure may also hold an encoded error value. `failure_behind` retrieves both after the layers have returned.
     #[cold]
-    pub(crate) fn fail(&self, failure: impl Into<Failure>) -> BoxError {
+    pub(crate) fn fail(&self, failure: impl Into<HandlerFailure>) -> BoxError {
         self.0.failure.lock().insert(Box::new(failure.into())).fault.clone().into()
     }
 
     /// Takes the handler's failure that `fail` has stored, if the user's tower layers have returned its `error` unchanged. Returns `None`
     /// if they have replaced the error, or if the handler has not failed.
-    pub(crate) fn failure_behind(&self, error: &BoxError) -> Option<Failure> {
+    pub(crate) fn failure_behind(&self, error: &BoxError) -> Option<HandlerFailure> {
         self.0.failure.lock().take().filter(|own| error.downcast_ref() == Some(&own.fault)).map(|own| *own)
     }
 

@@ -21,7 +21,7 @@ pub use self::{
     signature::{Is, NotOption, NotResult, Parameter, Returns, Signature},
 };
 pub(crate) use self::{
-    handler::{Failure, Start},
+    handler::{HandlerFailure, Start},
     replies::{Items, PollFrame},
 };
 use crate::{Context, Result, Watched, codec::Codec};

@@ -19,7 +19,7 @@ use futures_util::{
 };
 use parking_lot::Mutex;
 
-use self::sender::Pace;
+use self::sender::SendCompletion;
 pub use self::sender::{ItemSender, Producer, SenderDropped};
 use crate::BoxError;
 
@@ -74,7 +74,7 @@ impl<T: Send + 'static, E: Send + 'static> Streaming<T, E> {
     where
         P: AsyncFnOnce(&ItemSender<T, E>) -> Result<(), E> + for<'s> Producer<'s, T, E> + Send + 'static,
     {
-        let (sender, items) = ItemSender::new(Pace::AfterYield);
+        let (sender, items) = ItemSender::new(SendCompletion::AfterYield);
         let mut producing = Box::pin(maybe_done(async move { producer.start(&sender).await }));
         Self::new(stream::poll_fn(move |cx| {
             if items.is_empty() {
@@ -112,7 +112,7 @@ impl<T: Send + 'static, E: Send + 'static> Streaming<T, E> {
     where
         E: From<SenderDropped>,
     {
-        let (sender, items) = ItemSender::new(Pace::AfterBuffering);
+        let (sender, items) = ItemSender::new(SendCompletion::AfterBuffering);
         let stream = Self::new(stream::poll_fn(move |cx| {
             Poll::Ready(match ready!(items.poll_next(cx)) {
                 Some(item) => Some(Ok(item)),

@@ -37,10 +37,10 @@ struct Publication<T> {
     index: u64,
     /// The encoded value, once for each codec that clients have requested. When the value changes, the entries for which no client's long
     /// poll is waiting are removed instead of being encoded again.
-    forms: Vec<Form<T>>,
+    encodings: Vec<PublishedEncoding<T>>,
 }
 
-struct Form<T> {
+struct PublishedEncoding<T> {
     codec: Codec,
     /// Encodes the value. It is stored as a function pointer because `publish` lacks the bound `T: Message`, which only `subscribe` has.
     encode: fn(Codec, Version, &T) -> Published,
@@ -135,7 +135,7 @@ impl Published {
 impl<T: Serialize> Watched<T> {
     /// Creates a watched value.
     pub fn new(value: T) -> Self {
-        let current = Publication { index: 0, forms: Vec::new() };
+        let current = Publication { index: 0, encodings: Vec::new() };
         Self(Arc::new(Shared { value: Mutex::new(value), current: Mutex::new(current) }))
     }
 
@@ -208,17 +208,21 @@ impl<T: Serialize> Watched<T> {
     }
 
     fn publish(&self, index: u64, value: &T) {
-        let forms: Vec<_> = {
+        let encodings: Vec<_> = {
             let mut current = self.0.current.lock();
             current.index = index;
-            current.forms.retain(|form| form.published.receiver_count() > 0);
-            current.forms.iter().map(|form| (form.codec, form.encode, form.published.clone())).collect()
+            current.encodings.retain(|encoding| encoding.published.receiver_count() > 0);
+            current
+                .encodings
+                .iter()
+                .map(|encoding| (encoding.codec, encoding.encode, encoding.published.clone()))
+                .collect()
         };
-        if forms.is_empty() {
+        if encodings.is_empty() {
             return;
         }
         let version = Version::of(index, value);
-        for (codec, encode, published) in forms {
+        for (codec, encode, published) in encodings {
             if published.borrow().version != version {
                 published.send_replace(encode(codec, version, value));
             }
@@ -233,7 +237,7 @@ impl<T: Message> Watched<T> {
             self.receiver(codec).unwrap_or_else(|| {
                 let version = Version::of(self.index(), &*value);
                 let (published, receiver) = watch::channel(Published::new(codec, version, &*value));
-                self.0.current.lock().forms.push(Form { codec, encode: Published::new, published });
+                self.0.current.lock().encodings.push(PublishedEncoding { codec, encode: Published::new, published });
                 receiver
             })
         });
@@ -241,7 +245,13 @@ impl<T: Message> Watched<T> {
     }
 
     fn receiver(&self, codec: Codec) -> Option<watch::Receiver<Published>> {
-        self.0.current.lock().forms.iter().find(|form| form.codec == codec).map(|form| form.published.subscribe())
+        self.0
+            .current
+            .lock()
+            .encodings
+            .iter()
+            .find(|encoding| encoding.codec == codec)
+            .map(|encoding| encoding.published.subscribe())
     }
 }
 

@@ -285,10 +285,10 @@ fn built_values_nest_to_a_bound_and_skipped_ones_without_one() {
         let bytes = [unhex("81a35a7a7a"), nested(depth)].concat();
         assert_eq!(from_slice::<Kinds>(&bytes), Ok(Kinds::default()));
     }
-    let with_more_to_come = [vec![0x92; SKIP_DEPTH_MAX + 2], vec![0xc0]].concat();
-    assert_eq!(Decoder::new(&with_more_to_come).skip(), Err(DecodeError::TooDeep));
-    let as_deep_as_may_be = [vec![0x92; SKIP_DEPTH_MAX], vec![0xc0; SKIP_DEPTH_MAX + 1]].concat();
-    assert_eq!(Decoder::new(&as_deep_as_may_be).skip(), Ok(()));
+    let too_deep = [vec![0x92; SKIP_DEPTH_MAX + 2], vec![0xc0]].concat();
+    assert_eq!(Decoder::new(&too_deep).skip(), Err(DecodeError::TooDeep));
+    let deepest = [vec![0x92; SKIP_DEPTH_MAX], vec![0xc0; SKIP_DEPTH_MAX + 1]].concat();
+    assert_eq!(Decoder::new(&deepest).skip(), Ok(()));
 }
 
 #[test]

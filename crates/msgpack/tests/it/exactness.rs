@@ -84,8 +84,8 @@ fn the_innermost_structure_decides() {
     assert_eq!(from_slice(&twice), Ok(Plain { x: Go { x: -1i64 } }));
     assert_eq!(from_slice::<Go<Plain<i64>>>(&twice).unwrap_err(), error);
     assert_eq!(from_slice::<(Go<i64>, i64)>(&[b"\x92\x80", U64_MAX].concat()).unwrap_err(), error);
-    let after_a_serde_structure = field(&[b"\x92", &field(b"\x01")[..], U64_MAX].concat());
-    assert_eq!(from_slice(&after_a_serde_structure), Ok(Go { x: (Plain { x: 1u8 }, -1i64) }));
+    let encoded = field(&[b"\x92", &field(b"\x01")[..], U64_MAX].concat());
+    assert_eq!(from_slice(&encoded), Ok(Go { x: (Plain { x: 1u8 }, -1i64) }));
 }
 
 #[test]

@@ -20,7 +20,7 @@ use super::{
     BoxError, Request,
     connection::Delivery,
     extensions::Extensions,
-    waiting::{Charge, WaitingBytes},
+    waiting::{WaitingBytes, WaitingCharge},
 };
 use crate::{Answer, Call, Fault, HandlerFuture, Park, Parked, ReplyTo, client::CallError};
 
@@ -39,9 +39,9 @@ pub struct CallTasks {
 
 /// A function that waits until the user's tower service is ready, and then calls it with the request.
 ///
-/// The `Charge` is a guard that counts the request's size towards the memory limit for queued requests. It is dropped once the service has
+/// The `WaitingCharge` is a guard that counts the request's size towards the memory limit for queued requests. It is dropped once the service has
 /// accepted the request.
-type RunCall = dyn Fn(Request, Charge) -> BoxFuture<'static, Result<Bytes, BoxError>> + Send + Sync;
+type RunCall = dyn Fn(Request, WaitingCharge) -> BoxFuture<'static, Result<Bytes, BoxError>> + Send + Sync;
 
 impl CallTasks {
     pub(super) fn new<S>(service: S, waiting_bytes_max: usize) -> Self

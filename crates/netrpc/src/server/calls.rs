@@ -50,7 +50,7 @@ struct Slot<K> {
     stream: K,
     seq: RequestSeq,
     method: &'static MethodRow,
-    held: Held,
+    held: CancelHandle,
 }
 
 impl<K: Copy> Slot<K> {
@@ -64,7 +64,7 @@ impl<K: Copy> Slot<K> {
     }
 }
 
-enum Held {
+enum CancelHandle {
     /// The call is a handler's future in [`Calls::futures`], which this handle aborts.
     Future(AbortHandle),
     /// The call is parked, which means that another task will deliver its response. Dropping this value cancels the call.
@@ -91,8 +91,8 @@ impl<K, F> Calls<K, F> {
         let slot = self.slots.get(index(number)).filter(|slot| u64::from(slot.generation) == number >> 32)?;
         let age_ms = millis_since(start, now).wrapping_sub(slot.received_ms);
         let state = match slot.held {
-            Held::Future(_) => CallState::Running,
-            Held::Parked(_) => CallState::Parked,
+            CancelHandle::Future(_) => CallState::Running,
+            CancelHandle::Parked(_) => CallState::Parked,
         };
         Some(CallDescription {
             method: slot.method.name,
@@ -111,7 +111,7 @@ where
     /// call's number.
     pub(super) fn keep(&mut self, to: To<K>, received_ms: u32, future: F) -> u64 {
         let (abort, registration) = AbortHandle::new_pair();
-        let number = self.insert(to, received_ms, Held::Future(abort));
+        let number = self.insert(to, received_ms, CancelHandle::Future(abort));
         self.futures.push(Abortable::new(Numbered { number, is_token_kept: to.is_token_kept, future }, registration));
         number
     }
@@ -124,15 +124,15 @@ where
         call: Box<dyn Park>,
         connection: &Arc<Connection>,
     ) -> u64 {
-        let number = self.insert(to, received_ms, Held::Parked(Box::new(Placeholder)));
+        let number = self.insert(to, received_ms, CancelHandle::Parked(Box::new(Placeholder)));
         let parked = call.park(reply_to(Arc::clone(connection) as _, number));
         if let Some(slot) = self.slots.get_mut(index(number)) {
-            slot.held = Held::Parked(parked);
+            slot.held = CancelHandle::Parked(parked);
         }
         number
     }
 
-    fn insert(&mut self, to: To<K>, received_ms: u32, held: Held) -> u64 {
+    fn insert(&mut self, to: To<K>, received_ms: u32, held: CancelHandle) -> u64 {
         self.generation = self.generation.wrapping_add(1);
         let To { stream, seq, method, .. } = to;
         let index = self.slots.insert(Slot { generation: self.generation, received_ms, stream, seq, method, held });
@@ -168,7 +168,7 @@ where
     pub(super) fn answered(&mut self, number: u64, ok: bool) -> Option<To<K>> {
         let slot = self.remove(number)?;
         let to = slot.to();
-        if let Held::Parked(parked) = slot.held {
+        if let CancelHandle::Parked(parked) = slot.held {
             parked.done(ok);
         }
         Some(to)
@@ -177,7 +177,7 @@ where
     /// Cancels a pending call whose client no longer waits. This aborts the handler's future or, if another task was to deliver the
     /// response, drops the handle to that work.
     pub(super) fn cancel(&mut self, number: u64) {
-        if let Some(Slot { held: Held::Future(abort), .. }) = self.remove(number) {
+        if let Some(Slot { held: CancelHandle::Future(abort), .. }) = self.remove(number) {
             abort.abort();
         }
     }

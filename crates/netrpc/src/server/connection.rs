@@ -100,14 +100,18 @@ impl Connection {
     }
 
     /// Returns what other tasks have asked the connection's task to do.
-    pub(super) fn asked(&self) -> Asked {
+    pub(super) fn asked(&self) -> TaskRequests {
         let bits = self.asked.load(Ordering::Acquire);
         let stop = match bits & !(DESCRIBE | CLOSE_IF_UNUSED | USED) {
             0 => Stop::No,
             1 => Stop::Drain,
             _ => Stop::Now,
         };
-        Asked { stop, describe: bits & DESCRIBE != 0, gives_way: bits & (CLOSE_IF_UNUSED | USED) == CLOSE_IF_UNUSED }
+        TaskRequests {
+            stop,
+            describe: bits & DESCRIBE != 0,
+            gives_way: bits & (CLOSE_IF_UNUSED | USED) == CLOSE_IF_UNUSED,
+        }
     }
 
     /// Sends the diagnostic snapshot to all callers that are waiting for one.
@@ -192,7 +196,7 @@ pub(super) enum Delivery {
 
 /// What other tasks have asked a connection's task to do: stop, take a diagnostic snapshot, or close if unused.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Asked {
+pub(super) struct TaskRequests {
     pub(super) stop: Stop,
     /// A diagnostic snapshot has been requested.
     pub(super) describe: bool,

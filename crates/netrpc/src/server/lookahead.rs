@@ -23,7 +23,7 @@ const SILENCE_MIN: Duration = Duration::from_millis(100);
 const WANTED_BYTES_MAX: u32 = 8 * 1024 * 1024;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-enum Held {
+enum HeldBack {
     #[default]
     Nothing,
     Effects,
@@ -32,7 +32,7 @@ enum Held {
 
 #[derive(Debug, Default)]
 pub(super) struct Lookahead {
-    held: Held,
+    held: HeldBack,
     wanted_bytes: u32,
 }
 
@@ -45,9 +45,9 @@ impl Lookahead {
     #[inline]
     pub(super) fn on_read(&mut self, wanted_bytes: usize, may_cancel: bool, silence: Duration) {
         let wanted = match may_cancel {
-            true => Held::Everything,
-            false if silence >= SILENCE_MIN => Held::Effects,
-            false => Held::Nothing,
+            true => HeldBack::Everything,
+            false if silence >= SILENCE_MIN => HeldBack::Effects,
+            false => HeldBack::Nothing,
         };
         self.held = self.held.max(wanted);
         if self.is_on() {
@@ -73,7 +73,7 @@ impl Lookahead {
 
     #[inline]
     pub(super) fn is_on(&self) -> bool {
-        self.held != Held::Nothing
+        self.held != HeldBack::Nothing
     }
 
     /// Returns true if a call of this method must wait until the connection has drained its socket, which may contain the call's
@@ -81,9 +81,9 @@ impl Lookahead {
     #[inline]
     pub(super) fn holds(&self, method: &MethodRow) -> bool {
         match self.held {
-            Held::Nothing => false,
-            Held::Effects => !method.blocking && method.category != Category::Status,
-            Held::Everything => true,
+            HeldBack::Nothing => false,
+            HeldBack::Effects => !method.blocking && method.category != Category::Status,
+            HeldBack::Everything => true,
         }
     }
 }

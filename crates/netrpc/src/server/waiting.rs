@@ -27,7 +27,7 @@ pub(super) struct WaitingBytes {
 
 /// A guard for a call that is queued until the tower service is ready. It counts the call's bytes towards the server's and the connection's
 /// totals until it is dropped.
-pub(super) struct Charge {
+pub(super) struct WaitingCharge {
     counts: WaitingBytes,
     bytes: usize,
 }
@@ -46,11 +46,11 @@ impl WaitingBytes {
     ///
     /// # Errors
     /// The server is over the limit, and this call would take the bytes that its connection has queued above [`CONNECTION_SHARE_BYTES`].
-    pub(super) fn charge(&self, request_bytes: usize) -> Result<Charge, Fault> {
+    pub(super) fn charge(&self, request_bytes: usize) -> Result<WaitingCharge, Fault> {
         let bytes = request_bytes + CALL_OVERHEAD_BYTES;
         let in_server = self.of_server.fetch_add(bytes, Relaxed);
         let in_connection = self.of_connection.fetch_add(bytes, Relaxed) + bytes;
-        let charge = Charge { counts: self.clone(), bytes };
+        let charge = WaitingCharge { counts: self.clone(), bytes };
         if in_server > self.limit && in_connection > CONNECTION_SHARE_BYTES {
             tracing::debug!(
                 waiting_bytes = in_server,
@@ -65,7 +65,7 @@ impl WaitingBytes {
     }
 }
 
-impl Drop for Charge {
+impl Drop for WaitingCharge {
     fn drop(&mut self) {
         self.counts.of_server.fetch_sub(self.bytes, Relaxed);
         self.counts.of_connection.fetch_sub(self.bytes, Relaxed);

@@ -37,7 +37,7 @@ async fn begun_after_a_pause(arrived: &[u8], is_closed: bool) -> usize {
     }
     sleep(PAUSE).await;
     let serving = tokio::spawn(serving);
-    let _still_open = timeout(PAUSE, client.read_to_end(&mut Vec::new())).await;
+    let _result = timeout(PAUSE, client.read_to_end(&mut Vec::new())).await;
     assert_eq!(serving.is_finished(), is_closed);
     bench.big()
 }

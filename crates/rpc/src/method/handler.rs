@@ -58,7 +58,7 @@ struct Begun {
 }
 
 impl Begun {
-    /// Decodes the body of a call, and frees it.
+    /// Decodes the body of a call. Then it frees the body, and releases its charge on the server's memory.
     #[inline]
     #[allow(
         clippy::boxed_local,
@@ -66,7 +66,7 @@ impl Begun {
     )]
     fn decode<B: Message>(call: Call) -> Result<(Self, Context, B, Requests)> {
         let Invocation { context, request, passes } = *call;
-        let NetRpcRequest { method, body, requests, message_bytes_max, charge: _until_decoded } = request;
+        let NetRpcRequest { method, body, requests, message_bytes_max, charge: _charge } = request;
         let (signature, limit) = (&method.signature, Limit::Request(message_bytes_max));
         let responder = Responder { method: signature.name, codec: signature.codec.replying_to(&body) };
         match proconsul_compact::lending(&body, || signature.codec.decode_message(&body, limit)) {
@@ -94,12 +94,12 @@ pub(super) struct Responder {
 }
 
 impl Responder {
-    pub(super) fn failure(self, error: &BoxError) -> Failure {
+    pub(super) fn failure(self, error: &BoxError) -> HandlerFailure {
         let value = error.downcast_ref::<Declared>().and_then(|declared| {
             let log = |error: &_| tracing::error!(method = self.method, %error, "a typed error cannot be encoded");
             (declared.encode)(self.codec).inspect_err(log).ok().map(Bytes::from)
         });
-        Failure { fault: error_texts::of_handler(self.method, error), value }
+        HandlerFailure { fault: error_texts::of_handler(self.method, error), value }
     }
 
     /// Appends a value.
@@ -133,12 +133,12 @@ impl ReplyCapacity {
 }
 
 /// The error of a call, with the encoded value of a typed error.
-pub(crate) struct Failure {
+pub(crate) struct HandlerFailure {
     pub(crate) fault: Fault,
     pub(crate) value: Option<Bytes>,
 }
 
-impl From<Fault> for Failure {
+impl From<Fault> for HandlerFailure {
     fn from(fault: Fault) -> Self {
         Self { fault, value: None }
     }

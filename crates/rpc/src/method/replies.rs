@@ -3,7 +3,7 @@ use std::task::{Context, Poll, ready};
 
 use futures_util::StreamExt;
 
-use super::{Failure, handler::Responder};
+use super::{HandlerFailure, handler::Responder};
 use crate::{
     Message, Streaming, error_texts,
     inherited::Scope,
@@ -11,7 +11,8 @@ use crate::{
 };
 
 /// Polls for the next reply, and puts its frame into an empty buffer. `None` is the end of the replies.
-pub(crate) type PollFrame = dyn FnMut(&mut Context<'_>, &mut Vec<u8>) -> Poll<Option<Result<(), Failure>>> + Send;
+pub(crate) type PollFrame =
+    dyn FnMut(&mut Context<'_>, &mut Vec<u8>) -> Poll<Option<Result<(), HandlerFailure>>> + Send;
 
 /// The replies of a call, without their type.
 pub(crate) struct Items {

@@ -52,7 +52,7 @@ use crate::{
     context::{Caller, RequestHead},
     error_texts,
     layers::{FOREIGN_RESPONSE, Reply},
-    method::{Failure, NoArgument, Returns},
+    method::{HandlerFailure, NoArgument, Returns},
     schema::SCHEMA_METHOD,
 };
 
@@ -343,7 +343,7 @@ impl Methods {
         mut request: NetRpcRequest,
         arguments: Option<Arity>,
         context: Context,
-        finish: impl FnOnce(Result<Reply, Failure>) -> T,
+        finish: impl FnOnce(Result<Reply, HandlerFailure>) -> T,
     ) -> impl Future<Output = T> {
         async move {
             if let Err(fault) = request.prepare(arguments, self.layers.is_some()) {
@@ -358,7 +358,7 @@ impl Methods {
 
     /// Serves one long poll of a watch. It runs the layers and the handler, waits for a change if the client is up to date, and then runs
     /// them again for the reply.
-    async fn watch(&self, mut request: NetRpcRequest, context: Context) -> Result<Reply, Failure> {
+    async fn watch(&self, mut request: NetRpcRequest, context: Context) -> Result<Reply, HandlerFailure> {
         // The handler may run twice, before and after the wait for a change. Only the run before the wait counts against the request memory
         // limit, so that a long poll does not count while it waits.
         let charge = request.charge.take();
@@ -409,14 +409,14 @@ fn other_streams(method: &Method, expected: u8) -> Fault {
 
 /// Converts the result of a unary call to its response.
 #[inline]
-fn answer(result: Result<Reply, Failure>) -> Result<Answer, Fault> {
+fn answer(result: Result<Reply, HandlerFailure>) -> Result<Answer, Fault> {
     use proconsul_netrpc::Reply::Encoded;
     match result {
         Ok(Reply::NetRpc(reply)) => Ok(Answer::Now(Encoded(reply))),
         Ok(Reply::Watched(subscription)) => Ok(Answer::Now(Encoded(subscription.reply()?))),
         Ok(_) => Err(error_texts::aborted(FOREIGN_RESPONSE)),
-        Err(Failure { fault, value: None }) => Err(fault),
-        Err(Failure { fault, value: Some(value) }) => Ok(Answer::Later(Box::new(TypedFailure(fault, value)))),
+        Err(HandlerFailure { fault, value: None }) => Err(fault),
+        Err(HandlerFailure { fault, value: Some(value) }) => Ok(Answer::Later(Box::new(TypedFailure(fault, value)))),
     }
 }
 

@@ -8,12 +8,12 @@ use crate::BoxError;
 #[must_use = "a sender that is dropped without `finish` or `fail` ends its stream with an error"]
 pub struct ItemSender<T, E = BoxError> {
     queue: Arc<ItemQueue<T, E>>,
-    pace: Pace,
+    completion: SendCompletion,
 }
 
 /// Selects the point at which [`ItemSender::send`] returns.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Pace {
+pub(super) enum SendCompletion {
     /// `send` returns as soon as the item is in the queue.
     AfterBuffering,
     /// `send` returns only after the stream has yielded the item.
@@ -24,9 +24,9 @@ pub(super) enum Pace {
 }
 
 impl<T, E> ItemSender<T, E> {
-    pub(super) fn new(pace: Pace) -> (Self, ItemReader<T, E>) {
+    pub(super) fn new(completion: SendCompletion) -> (Self, ItemReader<T, E>) {
         let (queue, reader) = ItemQueue::with_reader();
-        (Self { queue, pace }, reader)
+        (Self { queue, completion }, reader)
     }
 
     /// Sends an item, waiting if the stream's reader has not taken the previous item yet.
@@ -43,7 +43,7 @@ impl<T, E> ItemSender<T, E> {
         tokio::task::consume_budget().await;
         self.queue.until_emptied().await;
         self.queue.push(item);
-        if self.pace == Pace::AfterYield {
+        if self.completion == SendCompletion::AfterYield {
             self.queue.until_emptied().await;
         }
     }

@@ -106,7 +106,7 @@ enum Side {
 
 /// One component of the path from the root of a value to a nested field, such as a field name or a position in a tuple.
 #[derive(Hash)]
-enum Step<'m> {
+enum PathStep<'m> {
     Name(&'m [u8], usize),
     Element(Option<usize>),
     Key,
@@ -148,7 +148,7 @@ struct Index {
 impl Index {
     fn add(&mut self, side: Side, message: &Opened<'_>, offered: &[usize]) -> Option<()> {
         let reader = Reader::new(message.value, message.table, &mut Budget::of_reply(usize::MAX)).ok()?;
-        let mut walk = Walk { index: self, side, message, reader, offered, alternatives_passed: 0 };
+        let mut walk = FieldHasher { index: self, side, message, reader, offered, alternatives_passed: 0 };
         walk.value(0, 0, false)?;
         (walk.alternatives_passed == message.alternatives.len()).then_some(())
     }
@@ -173,7 +173,7 @@ impl Index {
 }
 
 /// Traverses one of the encoded values that are being compared, and records a hash of each of its fields in `index`.
-struct Walk<'a> {
+struct FieldHasher<'a> {
     index: &'a mut Index,
     side: Side,
     message: &'a Opened<'a>,
@@ -182,7 +182,7 @@ struct Walk<'a> {
     alternatives_passed: usize,
 }
 
-impl Walk<'_> {
+impl FieldHasher<'_> {
     /// Reads the next encoded value, and records the hashes of it and its nested fields in the comparison index. Returns their sum.
     fn value(&mut self, path: u64, depth: u16, is_key: bool) -> Option<u64> {
         let (offset, marker) = (self.offset(), *self.reader.rest.first().filter(|_| depth <= DEPTH_MAX)?);
@@ -205,13 +205,13 @@ impl Walk<'_> {
         let is_tuple = matches!(head, Head::List(2..)) && self.is_tuple(path, count, marker);
         for position in 0..count {
             let step = match head {
-                Head::List(_) => Step::Element(is_tuple.then_some(position)),
+                Head::List(_) => PathStep::Element(is_tuple.then_some(position)),
                 Head::Record(_) => named(name(&mut names).ok()?),
                 _ if matches!(Head::read(&mut { self.reader.rest }), Ok(Head::Str(_))) => {
                     self.note_alternative(path);
                     named(name(&mut self.reader.rest).ok()?)
                 }
-                _ => Step::Value(self.value(hash((path, Step::Key)), depth + 1, true)?),
+                _ => PathStep::Value(self.value(hash((path, PathStep::Key)), depth + 1, true)?),
             };
             sum = sum.wrapping_add(self.value(hash((path, step)), depth + 1, false)?);
         }
@@ -222,7 +222,7 @@ impl Walk<'_> {
     fn elements(&mut self, path: u64, list: Packed<'_>) -> u64 {
         let is_tuple = list.len() >= 2 && self.is_tuple(path, list.len(), m::PACKED);
         list.tails().enumerate().fold(0, |sum, (position, tail)| {
-            let path = hash((path, Step::Element(is_tuple.then_some(position))));
+            let path = hash((path, PathStep::Element(is_tuple.then_some(position))));
             let element = hash((path, content_hash(tail.first())));
             self.note_field(path, element);
             sum.wrapping_add(element).wrapping_add(tail.first_row().map_or(0, |row| self.elements(path, row)))
@@ -260,7 +260,7 @@ impl Walk<'_> {
         let next = self.message.alternatives.get(self.alternatives_passed);
         let Some(alternative) = next.filter(|it| it.place.start == self.offset()) else { return };
         self.alternatives_passed += 1;
-        let part = hash((path, Step::Binary(content_hashes(alternative.binary).fold(0, u64::wrapping_add))));
+        let part = hash((path, PathStep::Binary(content_hashes(alternative.binary).fold(0, u64::wrapping_add))));
         self.note_part(part);
         if self.side == Side::Sent {
             self.index.alternatives.push((path, part));
@@ -276,8 +276,8 @@ impl Walk<'_> {
     }
 }
 
-fn named(name: &[u8]) -> Step<'_> {
-    Step::Name(&name[..name.len().min(HASHED_NAME_BYTES_MAX)], name.len())
+fn named(name: &[u8]) -> PathStep<'_> {
+    PathStep::Name(&name[..name.len().min(HASHED_NAME_BYTES_MAX)], name.len())
 }
 
 pub(crate) fn hash(value: impl Hash) -> u64 {

@@ -88,11 +88,11 @@ type Found<'f> = &'f mut dyn FnMut(&[PathStep<'_>], u64, &[StringField]);
 fn visit(message: &Opened<'_>, wanted: &[usize], tags: &[usize], found: Found<'_>) {
     if let Ok(reader) = Reader::new(message.value, message.table, &mut Budget::of_reply(usize::MAX)) {
         let (steps, strings) = Default::default();
-        Walk { reader, value_bytes: message.value.len(), wanted, tags, steps, strings, found }.value(0);
+        PathFinder { reader, value_bytes: message.value.len(), wanted, tags, steps, strings, found }.value(0);
     }
 }
 
-struct Walk<'a> {
+struct PathFinder<'a> {
     reader: Reader<'a>,
     value_bytes: usize,
     /// The ascending offsets, in the encoded value, of the values whose paths are still to be reported.
@@ -104,7 +104,7 @@ struct Walk<'a> {
     found: Found<'a>,
 }
 
-impl Walk<'_> {
+impl PathFinder<'_> {
     fn offset(&self) -> usize {
         self.value_bytes - self.reader.rest.len()
     }

@@ -90,7 +90,7 @@ impl<'a> Probe<'a> {
 /// A serializer that writes a tuple's numbers, which must have one type, into the buffer `slot`.
 ///
 /// The [`Number`] that it returns only describes the tuple's numeric type and length, and its bytes are zero.
-struct Row<'a> {
+struct TupleProbe<'a> {
     slot: &'a mut [u8],
     kind: Option<Kind>,
     count: usize,
@@ -98,7 +98,7 @@ struct Row<'a> {
 
 macro_rules! rows {
     ($($trait:ident $method:ident,)*) => {$(
-        impl ser::$trait for Row<'_> {
+        impl ser::$trait for TupleProbe<'_> {
             type Ok = Option<Number>;
             type Error = Other;
 
@@ -162,8 +162,8 @@ impl<'a> Serializer for Probe<'a> {
     type Ok = Option<Number>;
     type Error = Other;
     type SerializeSeq = Never;
-    type SerializeTuple = Row<'a>;
-    type SerializeTupleStruct = Row<'a>;
+    type SerializeTuple = TupleProbe<'a>;
+    type SerializeTupleStruct = TupleProbe<'a>;
     type SerializeTupleVariant = Never;
     type SerializeMap = Never;
     type SerializeStruct = Never;
@@ -210,12 +210,12 @@ impl<'a> Serializer for Probe<'a> {
     }
 
     #[inline]
-    fn serialize_tuple(self, _: usize) -> Result<Row<'a>, Other> {
-        Ok(Row { slot: self.row.ok_or(Other)?, kind: None, count: 0 })
+    fn serialize_tuple(self, _: usize) -> Result<TupleProbe<'a>, Other> {
+        Ok(TupleProbe { slot: self.row.ok_or(Other)?, kind: None, count: 0 })
     }
 
     #[inline]
-    fn serialize_tuple_struct(self, _: &str, length: usize) -> Result<Row<'a>, Other> {
+    fn serialize_tuple_struct(self, _: &str, length: usize) -> Result<TupleProbe<'a>, Other> {
         self.serialize_tuple(length)
     }
 

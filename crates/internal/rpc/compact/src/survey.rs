@@ -96,7 +96,7 @@ impl Hasher for NoHash {
 /// Each value begins with its kind, and each container has an end, so that different values give different input to the hasher.
 #[derive(Hash)]
 #[repr(u8)]
-enum Kind {
+enum ValueKind {
     Nil,
     UnitStruct,
     Some,
@@ -166,7 +166,7 @@ impl<'p, H: Hasher + Default> Survey<'p, H> {
     }
 
     #[cfg_attr(not(debug_assertions), inline(always))]
-    fn note(&mut self, kind: Kind, content: impl Hash) -> Result {
+    fn note(&mut self, kind: ValueKind, content: impl Hash) -> Result {
         // With `only_parts`, hash only what is inside a value that has called `is_human_readable`.
         if !self.only_parts || self.has_two_forms.get() {
             (kind, content).hash(&mut self.hasher);
@@ -176,7 +176,7 @@ impl<'p, H: Hasher + Default> Survey<'p, H> {
 
     #[inline]
     fn begin(&mut self, variant: &str) -> Result<Container<'_, 'p, H>> {
-        self.note(Kind::Begin, variant)?;
+        self.note(ValueKind::Begin, variant)?;
         Ok(Container { survey: self })
     }
 }
@@ -187,7 +187,7 @@ struct Container<'s, 'p, H> {
 
 impl<H: Hasher + Default> Container<'_, '_, H> {
     fn finish(self) -> Result {
-        self.survey.note(Kind::End, ())
+        self.survey.note(ValueKind::End, ())
     }
 }
 
@@ -195,7 +195,7 @@ macro_rules! scalars {
     ($($method:ident($value:ident: $type:ty) => $kind:ident $content:expr,)*) => {$(
         #[inline]
         fn $method(self, $value: $type) -> Result {
-            self.note(Kind::$kind, $content)
+            self.note(ValueKind::$kind, $content)
         }
     )*};
 }
@@ -245,21 +245,21 @@ impl<'s, 'p, H: Hasher + Default> Serializer for &'s mut Survey<'p, H> {
             self.byte_strings.all += 1;
             self.byte_strings.has_text = self.byte_strings.has_text || str::from_utf8(bytes).is_ok();
         }
-        self.note(Kind::Bytes, bytes)
+        self.note(ValueKind::Bytes, bytes)
     }
 
     fn serialize_none(self) -> Result {
-        self.note(Kind::Nil, ())
+        self.note(ValueKind::Nil, ())
     }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result {
         self.null_some_count += usize::from(is_null(value));
-        self.note(Kind::Some, ())?;
+        self.note(ValueKind::Some, ())?;
         self.value(value)
     }
 
     fn serialize_unit(self) -> Result {
-        self.note(Kind::Nil, ())
+        self.note(ValueKind::Nil, ())
     }
 
     fn serialize_unit_variant(self, _: &'static str, _: u32, variant: &'static str) -> Result {
@@ -281,7 +281,7 @@ impl<'s, 'p, H: Hasher + Default> Serializer for &'s mut Survey<'p, H> {
         variant: &'static str,
         value: &T,
     ) -> Result {
-        self.note(Kind::Variant, variant)?;
+        self.note(ValueKind::Variant, variant)?;
         self.value(value)
     }
 
@@ -322,7 +322,7 @@ macro_rules! ordered {
 
             #[cfg_attr(not(debug_assertions), inline(always))]
             fn $method<T: Serialize + ?Sized>(&mut self, $($name: &'static str,)? value: &T) -> Result {
-                $(self.survey.note(Kind::Text, $name)?;)?
+                $(self.survey.note(ValueKind::Text, $name)?;)?
                 self.survey.value(value)
             }
 

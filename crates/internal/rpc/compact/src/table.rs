@@ -33,7 +33,7 @@ pub(crate) struct Shape<'de> {
 }
 
 #[derive(Debug)]
-struct Row {
+struct TableRow {
     /// The byte range of this struct's field names within the message's encoded table of names.
     names: Range<usize>,
     count: usize,
@@ -48,7 +48,7 @@ struct Row {
 
 #[derive(Debug, Default)]
 struct Rows {
-    list: Vec<Row>,
+    list: Vec<TableRow>,
     /// The cache key: a copy of the encoded table of field names. It is empty if the table is too large to cache.
     key: Box<[u8]>,
 }
@@ -79,9 +79,9 @@ impl<'de> Table<'de> {
             for _ in 0..count {
                 name(&mut rest)?;
             }
-            budget.charge(size_of::<Row>())?;
+            budget.charge(size_of::<TableRow>())?;
             let names = start..encoded.len() - rest.len();
-            list.push(Row { names, count, compared_with: (0, 0), is_equal: false, variant: None });
+            list.push(TableRow { names, count, compared_with: (0, 0), is_equal: false, variant: None });
         }
         let is_small = encoded.len() <= KEPT_BYTES_MAX && list.len() <= KEPT_SHAPES_MAX;
         Ok(Self { encoded, rows: Rows { list, key: if is_small { encoded.into() } else { Box::default() } } })
@@ -123,7 +123,7 @@ impl<'de> Table<'de> {
     }
 }
 
-impl Row {
+impl TableRow {
     #[cold]
     fn find_variant(&mut self, table: &[u8], variants: &'static [&'static str]) -> Option<&'static str> {
         let name = name(&mut &table[self.names.clone()]).ok().filter(|_| self.count == 1)?;
@@ -181,7 +181,7 @@ mod tests {
                 table.give_back();
             }
         }
-        assert!(Table::read(ab, &mut Budget::of_reply(size_of::<Row>() - 1)).unwrap_err().is_too_large());
+        assert!(Table::read(ab, &mut Budget::of_reply(size_of::<TableRow>() - 1)).unwrap_err().is_too_large());
     }
 
     #[test]

@@ -15,7 +15,7 @@ use proconsul_router::{Code, internal::code_of_error};
 use proconsul_trace::Span;
 use proconsul_types::Outcome;
 
-use crate::{Method, method::Failure};
+use crate::{Method, method::HandlerFailure};
 
 /// The metrics of each method of a server.
 pub(super) struct Series {
@@ -55,7 +55,7 @@ impl Series {
 }
 
 /// Returns the status of a call that has failed.
-pub(super) fn status_of(failure: &Failure) -> Code {
+pub(super) fn status_of(failure: &HandlerFailure) -> Code {
     if failure.value.is_some() { Code::FailedPrecondition } else { status_of_fault(&failure.fault) }
 }
 

@@ -17,7 +17,7 @@ use crate::{
     error::text_for_peer,
     error_texts,
     layers::{Passing, Reply},
-    method::{Failure, Returns, Start, arguments},
+    method::{HandlerFailure, Returns, Start, arguments},
     server::incoming::{Incoming, Invocation, Request, may_have_run},
 };
 
@@ -95,7 +95,7 @@ impl NetRpcRequest {
 ///
 /// A layer's error is reported as `NotRun`, which tells the caller that a retry is safe, only if the request has not reached the handler,
 /// and cannot have been forwarded to another server. A layer cannot obtain `NotRun` merely by the text or the type of its error.
-pub(super) fn outcome(mut passing: Passing) -> impl Future<Output = Result<Reply, Failure>> {
+pub(super) fn outcome(mut passing: Passing) -> impl Future<Output = Result<Reply, HandlerFailure>> {
     poll_fn(move |cx| {
         let stopped = match ready!(passing.poll_unpin(cx)) {
             Ok(response) => return Poll::Ready(Ok(response.0)),

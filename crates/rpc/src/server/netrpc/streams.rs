@@ -38,7 +38,7 @@ use crate::{
     codec::{Codec, Limit},
     error_texts,
     layers::{FOREIGN_RESPONSE, Reply},
-    method::{Failure, Items, PollFrame},
+    method::{HandlerFailure, Items, PollFrame},
     stream::{
         ServerStops,
         frames::{Frame, Frames, OPENED},
@@ -164,7 +164,7 @@ impl RequestStreamState {
         }
     }
 
-    fn check(&self) -> Result<(), Failure> {
+    fn check(&self) -> Result<(), HandlerFailure> {
         self.failure.get().map_or(Ok(()), |cause| Err(error_texts::aborted(cause).into()))
     }
 }
@@ -186,7 +186,7 @@ struct Writing {
 }
 
 /// The future that runs the user's layers and the handler.
-type Running = BoxFuture<'static, Result<Reply, Failure>>;
+type Running = BoxFuture<'static, Result<Reply, HandlerFailure>>;
 
 impl StreamCall {
     /// Reserves one of the connection's slots for open streams, and returns the call with its request stream.
@@ -231,7 +231,7 @@ impl StreamCall {
         received: std::time::Instant,
         revoked: R,
         running: Running,
-    ) -> impl Future<Output = Result<Answer, Failure>> + use<R> {
+    ) -> impl Future<Output = Result<Answer, HandlerFailure>> + use<R> {
         let Self { writing, duplex, place } = self;
         let (opens, opening) = oneshot::channel();
         let link = Arc::clone(&writing.link);
@@ -265,7 +265,7 @@ impl Writing {
         mut revoked: impl Future<Output = Denied> + Unpin,
         mut running: Running,
         opens: oneshot::Sender<()>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), HandlerFailure> {
         let Self { link, released, method, deadline } = self;
         tokio::select! {
             biased;
@@ -306,7 +306,7 @@ impl Writing {
 /// are returned unchanged.
 ///
 /// A rejection tells the client to try another server, but the client could not send those requests again.
-fn after_opening(failure: Failure) -> Failure {
+fn after_opening(failure: HandlerFailure) -> HandlerFailure {
     if failure.fault.is_refusal() { Fault::answer(NotLeader.to_string()).into() } else { failure }
 }
 
@@ -334,7 +334,7 @@ impl Writer {
         let written = self.write_replies(running, link, max).await;
         let result = link.check().and(written);
         link.record(result.as_ref().map_or_else(status_of, |()| Code::Ok));
-        let Err(Failure { fault, value }) = result else {
+        let Err(HandlerFailure { fault, value }) = result else {
             self.write(Frame::End).await;
             self.has_ended = true;
             return true;
@@ -347,7 +347,12 @@ impl Writer {
     }
 
     /// Writes the replies until they end, or until the request stream fails.
-    async fn write_replies(&mut self, running: Running, link: &RequestStreamState, max: usize) -> Result<(), Failure> {
+    async fn write_replies(
+        &mut self,
+        running: Running,
+        link: &RequestStreamState,
+        max: usize,
+    ) -> Result<(), HandlerFailure> {
         let mut failed = pin!(link.failed.notified());
         let reply = tokio::select! {
             biased;
@@ -374,7 +379,7 @@ impl Writer {
         poll_frame: &mut PollFrame,
         link: &RequestStreamState,
         mut failed: Pin<&mut Notified<'_>>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), HandlerFailure> {
         let (mut frame, mut turns) = (Vec::new(), Turns::new());
         loop {
             // Write items until the connection accepts only a part of one, or until it is time to yield to other tasks. In both cases, the
@@ -443,7 +448,7 @@ impl Writer {
 struct OpenStream {
     duplex: watch::Sender<Option<Duplex>>,
     link: Arc<RequestStreamState>,
-    _task: OwnedTask<Result<(), Failure>>,
+    _task: OwnedTask<Result<(), HandlerFailure>>,
     _place: OwnedSemaphorePermit,
 }
 

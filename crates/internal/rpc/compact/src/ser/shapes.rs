@@ -41,12 +41,12 @@ impl Node {
 
 /// A cached edge of the trie of field names: the field `name` leads to the node `child`. A lookup compares only the name's address.
 #[derive(Clone, Copy)]
-struct Step {
+struct TrieEdge {
     name: &'static str,
     child: Node,
 }
 
-impl Step {
+impl TrieEdge {
     /// Returns an empty cache entry. Names are compared by address, and this entry's name is a private static, so it matches no field.
     fn none() -> Self {
         static UNUSED: [u8; 1] = *b"-";
@@ -65,7 +65,7 @@ struct Links {
     parent: Node,
     /// A one-entry cache: the field that most recently followed this node's field, and its node. The root uses [`Shapes::shortcuts`]
     /// instead.
-    latest: Step,
+    latest: TrieEdge,
     /// The first node in the linked list of this node's children, which continues through `sibling`.
     child: Node,
     sibling: Node,
@@ -78,7 +78,7 @@ struct Links {
 
 impl Links {
     fn new(name: &'static str, parent: Node, sibling: Node) -> Self {
-        Self { name, parent, latest: Step::none(), child: Node::ROOT, sibling, number: None, row: Vec::new() }
+        Self { name, parent, latest: TrieEdge::none(), child: Node::ROOT, sibling, number: None, row: Vec::new() }
     }
 }
 
@@ -93,7 +93,7 @@ pub(super) struct Shapes {
     /// A cache of the trie's nodes for first fields and variant names, indexed by the address of the name.
     ///
     /// All of these are children of the root, so the one-entry cache that other nodes have would rarely hit.
-    shortcuts: Vec<Step>,
+    shortcuts: Vec<TrieEdge>,
 }
 
 impl Shapes {
@@ -103,7 +103,7 @@ impl Shapes {
         let new = || Self {
             nodes: vec![Links::new("", Node::ROOT, Node::ROOT)],
             used: Vec::new(),
-            shortcuts: vec![Step::none(); SHORTCUTS],
+            shortcuts: vec![TrieEdge::none(); SHORTCUTS],
         };
         KEPT.try_with(Cell::take).ok().flatten().unwrap_or_else(new)
     }
@@ -155,7 +155,7 @@ impl Shapes {
         } else {
             &mut self.nodes[parent.index()].latest
         };
-        *step = Step { name, child };
+        *step = TrieEdge { name, child };
         Ok(child)
     }
 
