@@ -106,11 +106,11 @@ pub(crate) enum Cause {
     )]
     BytesAsTextInMessagePack,
     #[error(
-        "the type cannot take a `Some` whose content is null, such as `Some(None)`, and must not read it as `None`: give the field the sender's type, such as `Option<Option<T>>`"
+        "the type cannot take a `Some` whose content is null, such as `Some(None)`, and must not read it as `None`: give the field the sender's type, such as `Option<Option<T>>`, or, if the field is in an untagged enum, give the enum a tag"
     )]
     RefusedSome,
     #[error(
-        "under `tag`, `untagged` or `flatten`, some types read numeric keys as numbers and others as strings: read a map's keys as the type that they were sent as, give the enum a tag, or replace a call by name with the generated client"
+        "under `tag`, `untagged` or `flatten`, some types read numeric keys as numbers and others as strings: give the enum a tag, or read a map's keys as the type that they were sent as. For a call by name, the generated client may help too"
     )]
     MixedKeys,
     #[error(

@@ -82,6 +82,8 @@ impl<'t> Passes<'_, 't> {
             // Decoding has failed before it reached these `Some` markers, so they are not the cause.
             (Err(_), _) => without(untyped, &pass.seen.marks),
             _ if pass.seen.refusals.count <= harmless_refusals => return pass,
+            // The other type has discarded the same errors, and its result was verified.
+            (Ok(_), Check::Like(offers)) if offers().refusal_trace == pass.seen.refusals.trace => return pass,
             (Ok(value), Check::Result) => {
                 let baseline = baseline.and_then(|baseline| baseline.result.as_ref().ok()).map(|value| value.view());
                 // An untagged enum's variant that keeps every `Some(None)` but drops another field has lost data too, so it is not

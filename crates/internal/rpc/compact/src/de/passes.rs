@@ -42,6 +42,8 @@ pub struct Offers {
     /// The ascending offsets of the values such as `Some(None)` that are passed as plain nil, because the type's `Deserialize` adds the
     /// `Some`.
     pub(super) ignored_marks: Vec<usize>,
+    /// The [hash of the errors](Refusals::trace) that the type has created and discarded, as for the variants that do not fit.
+    pub(super) refusal_trace: u64,
 }
 
 /// Identifies the visitor of a struct, by the address of its fields and by its type.
@@ -84,7 +86,7 @@ pub(super) struct Hints {
 
 /// The settings for the first attempt to decode a message, when nothing is known about the receiving type.
 pub(super) static NO_HINTS: Hints = Hints {
-    offers: Offers { bytes: None, keys: None, direct: Vec::new(), ignored_marks: Vec::new() },
+    offers: Offers { bytes: None, keys: None, direct: Vec::new(), ignored_marks: Vec::new(), refusal_trace: 0 },
     key_form: KeyForm::AsSent,
     repeats_keys_as_text: false,
     unfit: Vec::new(),
@@ -228,6 +230,7 @@ pub(crate) fn read<'t>(
         offers: Offers {
             bytes: Some(pass.seen.bytes),
             ignored_marks: pass.hints.ignored_marks.unwrap_or_default(),
+            refusal_trace: pass.seen.refusals.trace,
             ..pass.hints.offers
         },
     }

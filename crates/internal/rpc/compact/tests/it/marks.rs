@@ -147,3 +147,25 @@ fn marks_count_towards_the_budget() {
     read(50_000).unwrap();
     assert!(read(40_000).unwrap_err().is_too_large());
 }
+
+/// The first variant refuses the `Some`, but the message lacks its `id` anyway.
+#[test]
+fn a_layer_with_the_handlers_type_gets_a_null_that_another_variant_refuses() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Params {
+        List(Vec<Value>),
+        Map(BTreeMap<String, Value>),
+    }
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum JsonRpc {
+        Request { id: u64, params: Option<Params> },
+        Notification { params: Option<Value> },
+    }
+    let sent = JsonRpc::Notification { params: Some(Value::Null) };
+    let request = encoded(&sent);
+    assert_eq!(decode_like::<JsonRpc>(&request, BUDGET, offers_to::<JsonRpc>).unwrap(), sent);
+    let by_name = decode::<JsonRpc>(&request, BUDGET).unwrap_err().to_string();
+    assert!(by_name.contains("give the enum a tag"), "{by_name}");
+}
