@@ -5,7 +5,7 @@ pub(crate) mod put; // scalars and the heads of containers
 mod shapes; // numbers the lists of field names
 mod two_forms; // values with a readable and a binary representation
 
-use std::{fmt::Display, io::Write, ops::Range};
+use std::{cell::Cell, fmt::Display, io::Write, ops::Range};
 
 use proconsul_msgpack::{DEPTH_MAX, EncodeError, internal::DIALECT_TYPE};
 use serde::{Serialize, Serializer, ser::Error};
@@ -197,9 +197,9 @@ impl<'o> Encoder<'o> {
     /// Writes a value. If its `Serialize` has called `is_human_readable`, `end_part` then handles its binary representation.
     #[inline]
     fn value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result {
-        let is_nested = self.two_forms.is_asked.get();
-        let result = value.serialize(&mut *self);
-        if is_nested || !self.two_forms.is_asked.get() { result } else { self.end_part(value, result) }
+        let is_part = Cell::new(false);
+        let result = value.serialize(ValueEncoder { encoder: self, is_part: &is_part });
+        if is_part.get() { self.end_part(value, result) } else { result }
     }
 
     /// Completes the header of the struct at `start` on the slow path.
@@ -294,17 +294,27 @@ fn too_deep() -> BoxedError {
     Error::custom(format_args!("it is nested deeper than {DEPTH_MAX} levels: send a deep tree as a list of its nodes"))
 }
 
+/// The `Serializer` for one value.
+struct ValueEncoder<'a, 'o> {
+    encoder: &'a mut Encoder<'o>,
+    /// Set if this value's `Serialize` calls `is_human_readable`, and that of no enclosing value has.
+    ///
+    /// The flag is a local variable of the caller and not a field of the encoder, so that the compiler can remove it where a `Serialize`
+    /// is inlined. A field would have to be loaded again after each write to the output.
+    is_part: &'a Cell<bool>,
+}
+
 macro_rules! integers {
     ($($method:ident($type:ty) => $put:ident,)*) => {$(
         #[inline]
         fn $method(self, number: $type) -> Result {
-            put::$put(&mut self.out, number.into());
+            put::$put(&mut self.encoder.out, number.into());
             Ok(())
         }
     )*};
 }
 
-impl<'a, 'o> Serializer for &'a mut Encoder<'o> {
+impl<'a, 'o> Serializer for ValueEncoder<'a, 'o> {
     type Ok = ();
     type Error = BoxedError;
     type SerializeSeq = Items<'a, 'o>;
@@ -317,12 +327,13 @@ impl<'a, 'o> Serializer for &'a mut Encoder<'o> {
 
     #[inline]
     fn is_human_readable(&self) -> bool {
-        let TwoForms { is_asked, asked_at, is_binary, .. } = &self.two_forms;
+        let TwoForms { is_asked, asked_at, is_binary, .. } = &self.encoder.two_forms;
         if *is_binary {
             return false;
         }
         if !is_asked.replace(true) {
-            asked_at.set((self.out.len(), self.depth));
+            asked_at.set((self.encoder.out.len(), self.encoder.depth));
+            self.is_part.set(true);
         }
         true
     }
@@ -342,19 +353,19 @@ impl<'a, 'o> Serializer for &'a mut Encoder<'o> {
 
     #[inline]
     fn serialize_bool(self, value: bool) -> Result {
-        self.out.push(if value { m::TRUE } else { m::FALSE });
+        self.encoder.out.push(if value { m::TRUE } else { m::FALSE });
         Ok(())
     }
 
     #[inline]
     fn serialize_f32(self, number: f32) -> Result {
-        put::f32(&mut self.out, number);
+        put::f32(&mut self.encoder.out, number);
         Ok(())
     }
 
     #[inline]
     fn serialize_f64(self, number: f64) -> Result {
-        put::f64(&mut self.out, number);
+        put::f64(&mut self.encoder.out, number);
         Ok(())
     }
 
@@ -364,18 +375,18 @@ impl<'a, 'o> Serializer for &'a mut Encoder<'o> {
 
     #[inline]
     fn serialize_str(self, text: &str) -> Result {
-        put::text(&mut self.out, text)
+        put::text(&mut self.encoder.out, text)
     }
 
     /// Formats in place, where serde's default would allocate a string.
     fn collect_str<T: Display + ?Sized>(self, value: &T) -> Result {
-        let start = self.out.len();
-        self.out.extend_from_slice(&[m::STR8, 0]);
-        write!(self.out, "{value}").map_err(BoxedError::custom)?;
-        let length = self.out.len() - start - 2;
+        let start = self.encoder.out.len();
+        self.encoder.out.extend_from_slice(&[m::STR8, 0]);
+        write!(self.encoder.out, "{value}").map_err(BoxedError::custom)?;
+        let length = self.encoder.out.len() - start - 2;
         match u8::try_from(length) {
-            Ok(length) => self.out[start + 1] = length,
-            Err(_) => put::replace_head(&mut self.out, start..start + 2, Counted::Str, length)?,
+            Ok(length) => self.encoder.out[start + 1] = length,
+            Err(_) => put::replace_head(&mut self.encoder.out, start..start + 2, Counted::Str, length)?,
         }
         Ok(())
     }
@@ -383,30 +394,30 @@ impl<'a, 'o> Serializer for &'a mut Encoder<'o> {
     fn serialize_bytes(self, bytes: &[u8]) -> Result {
         // Reference a large byte string instead of copying it, except within a value that has called `is_human_readable`. That value's
         // encoded bytes are compared and moved later, so they must be contiguous.
-        if let Some(gaps) = &mut self.gaps
-            && !self.two_forms.is_asked.get()
+        if let Some(gaps) = &mut self.encoder.gaps
+            && !self.encoder.two_forms.is_asked.get()
             && let Some(content) = shared(bytes)
         {
-            put::head(&mut self.out, Counted::Bytes, bytes.len())?;
-            gaps.places.push(self.out.len());
+            put::head(&mut self.encoder.out, Counted::Bytes, bytes.len())?;
+            gaps.places.push(self.encoder.out.len());
             gaps.contents.push(content);
             return Ok(());
         }
-        put::string(&mut self.out, Counted::Bytes, bytes)
+        put::string(&mut self.encoder.out, Counted::Bytes, bytes)
     }
 
     #[inline]
     fn serialize_none(self) -> Result {
-        self.out.push(m::NIL);
+        self.encoder.out.push(m::NIL);
         Ok(())
     }
 
     /// `Some` is written as its content, as in JSON. So a field can become optional without breaking a peer.
     #[inline]
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result {
-        let start = self.out.len();
-        self.value(value)?;
-        if let Some(&(m::NIL | m::SOME)) = self.out.get(start) { self.mark(start) } else { Ok(()) }
+        let start = self.encoder.out.len();
+        self.encoder.value(value)?;
+        if let Some(&(m::NIL | m::SOME)) = self.encoder.out.get(start) { self.encoder.mark(start) } else { Ok(()) }
     }
 
     #[inline]
@@ -415,7 +426,7 @@ impl<'a, 'o> Serializer for &'a mut Encoder<'o> {
     }
 
     fn serialize_unit_struct(self, _: &'static str) -> Result {
-        self.out.push(m::UNIT_STRUCT);
+        self.encoder.out.push(m::UNIT_STRUCT);
         Ok(())
     }
 
@@ -428,20 +439,20 @@ impl<'a, 'o> Serializer for &'a mut Encoder<'o> {
     fn serialize_newtype_struct<T: Serialize + ?Sized>(self, name: &'static str, value: &T) -> Result {
         // The types of `proconsul-msgpack`, such as a Go string, write their JSON form to a human-readable format like this one. That would
         // replace invalid UTF-8 and drop unknown fields.
-        if name == DIALECT_TYPE && !self.two_forms.is_binary {
-            if self.is_for_comparison {
+        if name == DIALECT_TYPE && !self.encoder.two_forms.is_binary {
+            if self.encoder.is_for_comparison {
                 // Write the type as if it were inside a value with two representations, so that it gets no binary representation.
-                let is_asked = self.two_forms.is_asked.replace(true);
-                let result = self.value(value);
-                self.two_forms.is_asked.set(is_asked);
+                let is_asked = self.encoder.two_forms.is_asked.replace(true);
+                let result = self.encoder.value(value);
+                self.encoder.two_forms.is_asked.set(is_asked);
                 return result;
             }
-            self.needs_dialect = true;
+            self.encoder.needs_dialect = true;
             // The caller never sees this error, which only stops the encoding early. `finish` sees the flag, and returns the verdict
             // `NeedsDialect`.
             return Err(Error::custom("only Consul's dialect carries this value"));
         }
-        self.value(value)
+        self.encoder.value(value)
     }
 
     fn serialize_newtype_variant<T: Serialize + ?Sized>(
@@ -451,15 +462,15 @@ impl<'a, 'o> Serializer for &'a mut Encoder<'o> {
         variant: &'static str,
         value: &T,
     ) -> Result {
-        self.enter_variant(variant)?;
-        self.value(value)?;
-        self.depth -= 1;
+        self.encoder.enter_variant(variant)?;
+        self.encoder.value(value)?;
+        self.encoder.depth -= 1;
         Ok(())
     }
 
     #[inline]
     fn serialize_seq(self, length: Option<usize>) -> Result<Items<'a, 'o>> {
-        self.items(Counted::List, length, 1)
+        self.encoder.items(Counted::List, length, 1)
     }
 
     #[inline]
@@ -471,12 +482,12 @@ impl<'a, 'o> Serializer for &'a mut Encoder<'o> {
 
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn serialize_tuple(self, length: usize) -> Result<Items<'a, 'o>> {
-        self.tuple(length, 1)
+        self.encoder.tuple(length, 1)
     }
 
     #[inline]
     fn serialize_tuple_struct(self, _: &'static str, length: usize) -> Result<Items<'a, 'o>> {
-        self.tuple(length, 1)
+        self.encoder.tuple(length, 1)
     }
 
     #[inline]
@@ -487,18 +498,18 @@ impl<'a, 'o> Serializer for &'a mut Encoder<'o> {
         variant: &'static str,
         length: usize,
     ) -> Result<Items<'a, 'o>> {
-        self.enter_variant(variant)?;
-        self.tuple(length, 2)
+        self.encoder.enter_variant(variant)?;
+        self.encoder.tuple(length, 2)
     }
 
     #[inline]
     fn serialize_map(self, length: Option<usize>) -> Result<Items<'a, 'o>> {
-        self.items(Counted::Map, length, 1)
+        self.encoder.items(Counted::Map, length, 1)
     }
 
     #[inline]
     fn serialize_struct(self, _: &'static str, _: usize) -> Result<Fields<'a, 'o>> {
-        self.fields(1)
+        self.encoder.fields(1)
     }
 
     #[inline]
@@ -509,7 +520,7 @@ impl<'a, 'o> Serializer for &'a mut Encoder<'o> {
         variant: &'static str,
         _: usize,
     ) -> Result<Fields<'a, 'o>> {
-        self.enter_variant(variant)?;
-        self.fields(2)
+        self.encoder.enter_variant(variant)?;
+        self.encoder.fields(2)
     }
 }

@@ -10,7 +10,7 @@ use std::{cell::Cell, ops::Range};
 
 use serde::Serialize;
 
-use super::{Encoder, Result};
+use super::{Encoder, Result, ValueEncoder};
 use crate::{
     ENVELOPE_BYTES,
     appendix::{self, Alternative, Status},
@@ -139,7 +139,7 @@ impl Encoder<'_> {
             if let Some(result) = self.after_run(result) {
                 return result;
             }
-            result = value.serialize(&mut *self);
+            result = value.serialize(ValueEncoder { encoder: self, is_part: &Cell::new(true) });
         }
     }
 
