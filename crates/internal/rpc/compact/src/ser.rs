@@ -432,7 +432,7 @@ impl<'a, 'o> Serializer for ValueEncoder<'a, 'o> {
 
     #[inline]
     fn serialize_unit_variant(self, _: &'static str, _: u32, variant: &'static str) -> Result {
-        self.serialize_str(variant)
+        put::inlined_text(&mut self.encoder.out, variant)
     }
 
     #[inline]

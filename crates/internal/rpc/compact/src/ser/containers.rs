@@ -103,12 +103,13 @@ impl Items<'_, '_> {
             self.count += count;
             next = other.or_else(|| elements.next());
         }
-        if next.is_some() {
+        if let Some(mut element) = next {
             self.stop_packing()?;
-        }
-        while let Some(element) = next {
-            self.item(&element)?;
-            next = elements.next();
+            loop {
+                self.item(&element)?;
+                let Some(next) = elements.next() else { break };
+                element = next;
+            }
         }
         self.finish()
     }

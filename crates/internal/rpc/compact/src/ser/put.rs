@@ -97,13 +97,22 @@ pub(super) fn wide_int(out: &mut Vec<u8>, number: i128) {
 
 #[inline(never)]
 pub(super) fn text(out: &mut Vec<u8>, text: &str) -> Result {
-    // Most texts are short, and their buffer has room.
-    if text.len() < 32 && text.len() < out.capacity() - out.len() {
-        out.push(m::FIXSTR | text.len() as u8);
-        out.extend_from_slice(text.as_bytes());
-        return Ok(());
+    inlined_text(out, text)
+}
+
+/// As [`text`], for a constant such as the name of a variant, which the compiler can then write without calling `memcpy`.
+#[inline]
+pub(super) fn inlined_text(out: &mut Vec<u8>, text: &str) -> Result {
+    const SHORT_BYTES: usize = 32;
+    let start = out.len();
+    if text.len() >= SHORT_BYTES || out.capacity() - start < SHORT_BYTES {
+        return other_text(out, text);
     }
-    other_text(out, text)
+    // Most texts are short, and their buffer has room. Appending a block of a fixed size and cutting it needs only one check of the capacity.
+    out.extend_from_slice(&[m::FIXSTR | text.len() as u8; SHORT_BYTES]);
+    out.truncate(start + 1 + text.len());
+    out[start + 1..].copy_from_slice(text.as_bytes());
+    Ok(())
 }
 
 #[inline(never)]
