@@ -186,13 +186,19 @@ impl<'de> Decoder<'de> {
 
     #[inline]
     fn string(&mut self) -> Result<&'de str> {
-        if let [head @ m::FIXSTR..=m::FIXSTR_LAST, rest @ ..] = self.reader.rest
-            && let Some((bytes, rest)) = rest.split_at_checked(usize::from(head - m::FIXSTR))
-        {
-            self.reader.rest = rest;
-            return text(bytes);
+        let Some((bytes, rest)) = self.short_string() else { return self.other_string() };
+        self.reader.rest = rest;
+        text(bytes)
+    }
+
+    /// If the next value is a string of up to 255 bytes, returns its content and the input after it.
+    #[inline]
+    fn short_string(&self) -> Option<(&'de [u8], &'de [u8])> {
+        match *self.reader.rest {
+            [head @ m::FIXSTR..=m::FIXSTR_LAST, ref rest @ ..] => rest.split_at_checked(usize::from(head - m::FIXSTR)),
+            [m::STR8, length, ref rest @ ..] => rest.split_at_checked(length.into()),
+            _ => None,
         }
-        self.other_string()
     }
 
     #[inline(never)]

@@ -184,7 +184,26 @@ impl Encoder<'_> {
 ///
 /// Both then have the same information, so for the most common messages the sender need not decode its message to check for a loss.
 #[inline]
-fn spells_in_hex(mut readable: &[u8], bytes: &[u8]) -> bool {
+fn spells_in_hex(readable: &[u8], bytes: &[u8]) -> bool {
+    is_uuid_text(readable, bytes) || has_hex_groups(readable, bytes)
+}
+
+/// The fast path of [`spells_in_hex`] for the usual text of a UUID, in which each digit has a fixed position.
+#[inline]
+fn is_uuid_text(readable: &[u8], bytes: &[u8]) -> bool {
+    const HYPHENS_AT: [usize; 4] = [8, 13, 18, 23];
+    const BYTES_AT: [usize; 16] = [0, 2, 4, 6, 9, 11, 14, 16, 19, 21, 24, 26, 28, 30, 32, 34];
+    let (Ok([m::STR8, 36, text @ ..]), Ok(bytes)) = (<&[u8; 38]>::try_from(readable), <&[u8; 16]>::try_from(bytes))
+    else {
+        return false;
+    };
+    let has_digits = |(at, byte): (&usize, &u8)| text[*at..*at + 2] == HEX_DIGITS[usize::from(*byte)].to_le_bytes();
+    HYPHENS_AT.iter().all(|at| text[*at] == b'-') && BYTES_AT.iter().zip(bytes).all(has_digits)
+}
+
+/// The general case of [`spells_in_hex`]: the digits are in either case, and a hyphen may stand before each group of four.
+#[inline(never)]
+fn has_hex_groups(mut readable: &[u8], bytes: &[u8]) -> bool {
     /// This bit turns a letter into lower case, and every decimal digit has it.
     const LOWER_CASE: u32 = 0x2020_2020;
     let Ok(Head::Str(mut text)) = Head::read(&mut readable) else { return false };
@@ -212,3 +231,22 @@ static HEX_DIGITS: [u16; 256] = {
     }
     pairs
 };
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_fast_path_for_a_uuid_accepts_only_what_the_general_case_accepts() {
+        let id = uuid::Uuid::from_u128(0x0123_4567_89ab_cdef_f0e1_d2c3_b4a5_9687);
+        let encoded = [&[m::STR8, 36], id.to_string().as_bytes()].concat();
+        assert!(has_hex_groups(&encoded, id.as_bytes()));
+        for at in 0..encoded.len() {
+            for byte in 0..=u8::MAX {
+                let mut changed = encoded.clone();
+                changed[at] = byte;
+                assert_eq!(is_uuid_text(&changed, id.as_bytes()), changed == encoded, "{byte:#04x} at {at}");
+            }
+        }
+    }
+}
