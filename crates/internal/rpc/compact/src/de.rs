@@ -118,11 +118,12 @@ impl<'de> Decoder<'de> {
 
     #[inline]
     fn integer<T: Integer>(&mut self) -> Result<T> {
-        let (number, rest) = match *self.reader.rest {
-            [small @ ..=m::FIXINT_MAX, ref rest @ ..] => (u64::from(small), rest),
-            [m::U16, a, b, ref rest @ ..] => (u16::from_be_bytes([a, b]).into(), rest),
-            [m::U32, a, b, c, d, ref rest @ ..] => (u32::from_be_bytes([a, b, c, d]).into(), rest),
-            [m::U64, a, b, c, d, e, f, g, h, ref rest @ ..] if size_of::<T>() >= 8 => {
+        // The marker is matched before the length, so that only the arm that is taken checks a length.
+        let (number, rest) = match self.reader.rest.split_first() {
+            Some((&small @ ..=m::FIXINT_MAX, rest)) => (u64::from(small), rest),
+            Some((&m::U16, &[a, b, ref rest @ ..])) => (u16::from_be_bytes([a, b]).into(), rest),
+            Some((&m::U32, &[a, b, c, d, ref rest @ ..])) => (u32::from_be_bytes([a, b, c, d]).into(), rest),
+            Some((&m::U64, &[a, b, c, d, e, f, g, h, ref rest @ ..])) if size_of::<T>() >= 8 => {
                 (u64::from_be_bytes([a, b, c, d, e, f, g, h]), rest)
             }
             _ => return self.other_integer(),
@@ -157,9 +158,10 @@ impl<'de> Decoder<'de> {
     /// Reads the content of a value with this marker, if it is next.
     #[inline]
     fn fixed<const WIDTH: usize>(&mut self, marker: u8) -> Option<[u8; WIDTH]> {
-        let (bytes, rest) = self.reader.rest.strip_prefix(&[marker])?.split_first_chunk()?;
+        let (value, rest) = self.reader.rest.split_at_checked(1 + WIDTH)?;
+        let bytes = value.strip_prefix(&[marker])?.try_into().ok()?;
         self.reader.rest = rest;
-        Some(*bytes)
+        Some(bytes)
     }
 
     /// If the next value is an ordinary list, and not a packed array of numbers, consumes its header and returns its number of elements.

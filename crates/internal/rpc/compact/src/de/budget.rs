@@ -18,6 +18,17 @@ const BOXED_NUMBER_BYTES: usize = 32;
 /// The ratio between the memory limit for decoding a message and the limit on the message's encoded size.
 const BUDGET_PER_MESSAGE: usize = 4;
 
+/// For each byte, whether it begins a bool or a number of up to 64 bits. One load from this table is cheaper than testing four ranges.
+static BEGINS_SCALAR: [bool; 256] = {
+    let (mut table, mut byte) = ([false; 256], 0);
+    while byte < table.len() {
+        table[byte] =
+            matches!(byte as u8, 0..=m::FIXINT_MAX | m::FALSE | m::TRUE | m::F32..=m::I64 | m::NEGATIVE_FIXINT..);
+        byte += 1;
+    }
+    table
+};
+
 /// The memory that a value may take beyond 16 times its encoded size.
 #[derive(Clone, Copy, Debug)]
 pub struct Budget {
@@ -80,7 +91,7 @@ impl Budget {
         match encoded {
             // A number of up to 64 bits takes at most 9 bytes. So a longer element gets the minimum cost without a look at its type.
             _ if encoded.len() > 1 + size_of::<u64>() => self.charge_element(memory_bytes, encoded.len(), true),
-            [..=m::FIXINT_MAX | m::FALSE | m::TRUE | m::F32..=m::I64 | m::NEGATIVE_FIXINT.., ..] => {
+            [first, ..] if BEGINS_SCALAR[usize::from(*first)] => {
                 self.charge_element(memory_bytes.max(BOXED_NUMBER_BYTES), encoded.len(), false)
             }
             _ => self.charge_element(memory_bytes, encoded.len(), true),
