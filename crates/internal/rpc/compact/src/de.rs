@@ -32,7 +32,7 @@ pub use self::{
     passes::Offers,
 };
 pub(crate) use self::{
-    passes::{Decoded, read, read_plain, redundant_marks},
+    passes::{Decoded, read, read_erased, read_plain, redundant_marks},
     target::{Check, Target, TargetOf, Value},
 };
 use crate::{

@@ -20,7 +20,7 @@ use crate::{
     Budget, DecodeError, ENVELOPE_BYTES, EncodeVerdict, Gaps, Offers, Parts,
     appendix::{self, Alternative, Opened, Status},
     compare::{Arrival, compare, content_hashes, hash},
-    de::{Decoded, Target, TargetOf, Value, read, read_plain, redundant_marks},
+    de::{Decoded, Target, TargetOf, Value, read, read_erased, read_plain, redundant_marks},
     error::Cause,
     outline::{Omitted, Outline},
     reader::marks,
@@ -132,23 +132,22 @@ pub(crate) fn by_sender<R>(trial: impl FnOnce() -> R) -> Option<R> {
 ///
 /// It decodes the message, and compares hashes of the binary forms in the result with the sender's hashes. To save time, it decodes a [shortened
 /// copy](crate::outline) of the message if it can.
-fn survives_as_text(
-    message: &[u8],
-    HashedParts { places, hashes: mut sent }: HashedParts,
-    target: &dyn Target,
-) -> bool {
-    let Some(message) = Opened::of(message).ok().filter(|_| places.len() == sent.len()) else { return false };
+fn survives_as_text(message: &[u8], HashedParts { places, mut hashes }: HashedParts, target: &dyn Target) -> bool {
+    let Some(message) = Opened::of(message).ok().filter(|_| places.len() == hashes.len()) else { return false };
     let mut check = |value: &[u8]| {
-        let (message, mut found) =
-            (Opened { value, alternatives: Vec::new(), ..message }, Vec::with_capacity(sent.len()));
-        by_sender(|| read(&message, &[], UNLIMITED, target).result.ok()?.view().hash_parts(&mut found).ok())??;
+        let message = Opened { value, alternatives: Vec::new(), ..message };
+        // The hashes of the result follow the sender's in the same `Vec`, which saves a small message an allocation.
+        hashes.truncate(places.len());
+        hashes.reserve(places.len());
+        by_sender(|| read_erased(&message, UNLIMITED, target).ok()?.view().hash_parts(&mut hashes).ok())??;
+        let (sent, found) = hashes.split_at_mut(places.len());
         // Look for the sent hashes as a subsequence, because the result also has hashes of values that the sender did not need to check,
         // such as UUIDs. Sort if that fails, because a `HashMap` in the result has another order.
         Some(
-            is_subsequence(&sent, &found) || {
+            is_subsequence(sent, found) || {
                 sent.sort_unstable();
                 found.sort_unstable();
-                is_subsequence(&sent, &found)
+                is_subsequence(sent, found)
             },
         )
     };

@@ -244,13 +244,19 @@ pub(crate) fn read_plain<T: DeserializeOwned>(
     budget: Budget,
     target: &TargetOf<'_, T>,
 ) -> Result<T> {
-    let input = Input { value: message.value, table: message.table, binary: &[], budget };
-    let mut decoder = Decoder::new(input, &NO_HINTS);
+    let mut decoder = Decoder::for_first_pass(message, budget);
     let mut result = decoder.pass();
-    if result.is_err() || decoder.seen.as_deref().is_some_and(Seen::needs_check) {
+    if result.is_err() || decoder.needs_check() {
         result = target.restore(read_again(message, &mut decoder, target, target.erase(result)));
     }
     result
+}
+
+/// As [`read_plain`], for a target whose type is erased.
+pub(crate) fn read_erased<'t>(message: &Opened<'_>, budget: Budget, target: &'t dyn Target) -> Result<Value<'t>> {
+    let mut decoder = Decoder::for_first_pass(message, budget);
+    let result = target.decode(&mut decoder);
+    if result.is_err() || decoder.needs_check() { read_again(message, &mut decoder, target, result) } else { result }
 }
 
 /// Decodes a message again after `decoder` has made the first attempt, with this `result`.
@@ -273,7 +279,17 @@ pub(crate) fn redundant_marks(message: &Opened<'_>, target: &dyn Target) -> Vec<
     passes.redundant_marks(&passes.with_offers(passes.run(NO_HINTS.clone())))
 }
 
-impl Decoder<'_> {
+impl<'de> Decoder<'de> {
+    #[inline]
+    fn for_first_pass(message: &Opened<'de>, budget: Budget) -> Self {
+        Self::new(Input { value: message.value, table: message.table, binary: &[], budget }, &NO_HINTS)
+    }
+
+    #[inline]
+    fn needs_check(&self) -> bool {
+        self.seen.as_deref().is_some_and(Seen::needs_check)
+    }
+
     /// Makes one attempt to decode the message: reads its table of struct field names, and then its whole value.
     #[cfg_attr(not(debug_assertions), inline(always))]
     pub(super) fn pass<T: DeserializeOwned>(&mut self) -> Result<T> {

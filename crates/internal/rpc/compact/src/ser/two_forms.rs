@@ -63,7 +63,10 @@ impl TwoForms {
     pub(super) fn take_hashed(&mut self, start: usize) -> Option<HashedParts> {
         let (value, hashes) = (start + ENVELOPE_BYTES, self.hashes.take().filter(|_| self.has_alternatives())?);
         Some(HashedParts {
-            places: self.places.iter().map(|(it, ..)| it.start - value..it.end - value).collect(),
+            places: std::mem::take(&mut self.places)
+                .into_iter()
+                .map(|(it, ..)| it.start - value..it.end - value)
+                .collect(),
             hashes,
         })
     }
