@@ -70,6 +70,11 @@ impl<'m> Outline<'m> {
         self.parts.get(self.places.len())
     }
 
+    /// Returns the number of bytes from the start of the next value under test to the end of the message's value, or 0 if none is left.
+    fn bytes_from_next_part(&self) -> usize {
+        self.next_part().map_or(0, |part| self.whole.len() - part.start)
+    }
+
     fn add_value(&mut self) -> Option<()> {
         let (from, start, parts) = (self.offset(), self.value.len(), self.places.len());
         if let Some(part) = self.next_part().filter(|part| part.start == from) {
@@ -111,14 +116,14 @@ impl<'m> Outline<'m> {
         self.value.extend_from_slice(&[marker, 0, 0, 0, 0]);
         // Skipping elements here is most of the work of shortening a message, so keep the read position in a local variable and not in
         // `self`.
-        let (mut rest, mut next_part) = (self.reader.rest, self.next_part());
+        let (mut rest, mut from_part) = (self.reader.rest, self.bytes_from_next_part());
         for _ in 0..count {
             let element = rest;
             rest = self.reader.after_values(rest, values).ok()?;
-            if next_part.is_some_and(|part| part.start < self.whole.len() - rest.len()) {
+            if rest.len() < from_part {
                 self.reader.rest = element;
                 (0..values).try_for_each(|_| self.add_value())?;
-                (kept, next_part) = (kept + 1, self.next_part());
+                (kept, from_part) = (kept + 1, self.bytes_from_next_part());
             }
         }
         self.reader.rest = rest;

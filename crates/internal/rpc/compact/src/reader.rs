@@ -240,12 +240,15 @@ impl<'de> Reader<'de> {
                 bytes = rest;
                 continue;
             }
-            count = count.saturating_add(match Head::read(&mut bytes)? {
+            // `Head::read` gets a copy, so that `bytes` can stay in registers.
+            let mut rest = bytes;
+            count = count.saturating_add(match Head::read(&mut rest)? {
                 Head::List(count) => count,
                 Head::Map(count) => count.saturating_mul(2),
                 Head::Record(number) => self.shape(number)?.count,
                 _ => 0,
             });
+            bytes = rest;
         }
         Ok(bytes)
     }
