@@ -98,7 +98,7 @@ pub(crate) trait Reencode {
     fn counts(&self, is_human_readable: bool) -> Counts;
 
     /// See [`survey::hash_parts`].
-    fn hash_parts(&self, hashes: &mut Vec<u64>) -> Result<(), EncodeError>;
+    fn hash_parts(&self, hashes: &mut Vec<u64>) -> Result;
 }
 
 impl<T: Serialize> Reencode for T {
@@ -106,7 +106,7 @@ impl<T: Serialize> Reencode for T {
         survey::counts(self, is_human_readable)
     }
 
-    fn hash_parts(&self, hashes: &mut Vec<u64>) -> Result<(), EncodeError> {
+    fn hash_parts(&self, hashes: &mut Vec<u64>) -> Result {
         survey::hash_parts(self, hashes)
     }
 

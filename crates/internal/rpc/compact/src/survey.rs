@@ -10,9 +10,9 @@ use std::{
 use proconsul_msgpack::{EncodeError, internal::DIALECT_TYPE};
 use serde::{Serialize, Serializer, ser};
 
-use crate::{probe::is_null, quick_hash::QuickHash};
+use crate::{error::BoxedError, probe::is_null, quick_hash::QuickHash};
 
-type Result<T = ()> = std::result::Result<T, EncodeError>;
+type Result<T = (), E = BoxedError> = std::result::Result<T, E>;
 
 /// Returns a hash of everything that a value serializes, in order. If its `Serialize` calls `is_human_readable`, the hash covers the output
 /// for both answers.
@@ -22,14 +22,14 @@ type Result<T = ()> = std::result::Result<T, EncodeError>;
 ///
 /// # Errors
 /// The value's `Serialize` fails both for human-readable and for binary formats.
-pub fn digest<T: Serialize + ?Sized>(value: &T) -> Result<u64> {
+pub fn digest<T: Serialize + ?Sized>(value: &T) -> Result<u64, EncodeError> {
     let mut survey = Survey::<DefaultHasher>::new(true);
     let mut result = survey.value(value);
     if survey.has_two_forms.get() {
         survey.is_human_readable = false;
         result = result.or(survey.value(value));
     }
-    result.map(|()| survey.hasher.finish())
+    Ok(result.map(|()| survey.hasher.finish())?)
 }
 
 /// A summary of the byte strings (`serialize_bytes` calls) in a serialized value: how many there are, and whether any is UTF-8.
@@ -76,7 +76,21 @@ pub(crate) fn counts<T: Serialize + ?Sized>(value: &T, is_human_readable: bool) 
 /// writes to a binary format.
 #[inline]
 pub(crate) fn hash_parts<T: Serialize + ?Sized>(value: &T, hashes: &mut Vec<u64>) -> Result {
-    Survey::<QuickHash> { only_parts: true, parts: Some(hashes), ..Survey::new(false) }.value(value)
+    Survey::<QuickHash> { parts: Some(hashes), ..Survey::new(false) }.value(value)
+}
+
+/// The hasher of a [`Survey`], which also selects what is hashed.
+trait SurveyHasher: Hasher + Default {
+    /// If true, each outermost value whose `Serialize` calls `is_human_readable` gets a separate hash, and nothing else is hashed.
+    const ONLY_PARTS: bool = false;
+}
+
+impl SurveyHasher for DefaultHasher {}
+
+impl SurveyHasher for NoHash {}
+
+impl SurveyHasher for QuickHash {
+    const ONLY_PARTS: bool = true;
 }
 
 /// A hasher that does nothing. With it, the compiler removes the code that visits values in which there is nothing to count.
@@ -113,8 +127,6 @@ enum ValueKind {
 
 struct Survey<'p, H> {
     hasher: H,
-    /// If true, each outermost value whose `Serialize` calls `is_human_readable` gets a separate hash, and nothing else is hashed.
-    only_parts: bool,
     /// Receives a separate hash for each outermost value that calls `is_human_readable`. `None` if the whole value gets a single hash.
     parts: Option<&'p mut Vec<u64>>,
     byte_strings: ByteStrings,
@@ -126,12 +138,11 @@ struct Survey<'p, H> {
     is_in_dialect_type: bool,
 }
 
-impl<'p, H: Hasher + Default> Survey<'p, H> {
+impl<'p, H: SurveyHasher> Survey<'p, H> {
     fn new(is_human_readable: bool) -> Self {
         let (byte_strings, has_two_forms) = Default::default();
         Self {
             hasher: H::default(),
-            only_parts: false,
             parts: None,
             byte_strings,
             null_some_count: 0,
@@ -143,7 +154,7 @@ impl<'p, H: Hasher + Default> Survey<'p, H> {
 
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result {
-        let may_be_part = self.only_parts && !self.has_two_forms.get();
+        let may_be_part = H::ONLY_PARTS && !self.has_two_forms.get();
         value.serialize(&mut *self)?;
         if may_be_part && self.has_two_forms.get() {
             self.end_part();
@@ -167,8 +178,8 @@ impl<'p, H: Hasher + Default> Survey<'p, H> {
 
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn note(&mut self, kind: ValueKind, content: impl Hash) -> Result {
-        // With `only_parts`, hash only what is inside a value that has called `is_human_readable`.
-        if !self.only_parts || self.has_two_forms.get() {
+        // With `ONLY_PARTS`, hash only what is inside a value that has called `is_human_readable`.
+        if !H::ONLY_PARTS || self.has_two_forms.get() {
             (kind, content).hash(&mut self.hasher);
         }
         Ok(())
@@ -185,7 +196,7 @@ struct Container<'s, 'p, H> {
     survey: &'s mut Survey<'p, H>,
 }
 
-impl<H: Hasher + Default> Container<'_, '_, H> {
+impl<H: SurveyHasher> Container<'_, '_, H> {
     fn finish(self) -> Result {
         self.survey.note(ValueKind::End, ())
     }
@@ -200,9 +211,9 @@ macro_rules! scalars {
     )*};
 }
 
-impl<'s, 'p, H: Hasher + Default> Serializer for &'s mut Survey<'p, H> {
+impl<'s, 'p, H: SurveyHasher> Serializer for &'s mut Survey<'p, H> {
     type Ok = ();
-    type Error = EncodeError;
+    type Error = BoxedError;
     type SerializeSeq = Container<'s, 'p, H>;
     type SerializeTuple = Container<'s, 'p, H>;
     type SerializeTupleStruct = Container<'s, 'p, H>;
@@ -212,9 +223,9 @@ impl<'s, 'p, H: Hasher + Default> Serializer for &'s mut Survey<'p, H> {
     type SerializeStructVariant = Container<'s, 'p, H>;
 
     fn is_human_readable(&self) -> bool {
-        // A type of `proconsul-msgpack`, such as a Go string, does not count as having two representations. `only_parts` can ignore that
+        // A type of `proconsul-msgpack`, such as a Go string, does not count as having two representations. `ONLY_PARTS` can ignore that
         // rule, because a message with such a type is sent as MessagePack and never gets to that mode.
-        let has_two_forms = self.only_parts || !self.is_in_dialect_type;
+        let has_two_forms = H::ONLY_PARTS || !self.is_in_dialect_type;
         self.has_two_forms.set(self.has_two_forms.get() || has_two_forms);
         self.is_human_readable && has_two_forms
     }
@@ -241,7 +252,7 @@ impl<'s, 'p, H: Hasher + Default> Serializer for &'s mut Survey<'p, H> {
     fn serialize_bytes(self, bytes: &[u8]) -> Result {
         // Do not count the bytes within a type of `proconsul-msgpack`: a Go string uses `serialize_bytes`, but its receivers treat it as
         // text.
-        if !self.only_parts && !self.is_in_dialect_type {
+        if !H::ONLY_PARTS && !self.is_in_dialect_type {
             self.byte_strings.all += 1;
             self.byte_strings.has_text = self.byte_strings.has_text || str::from_utf8(bytes).is_ok();
         }
@@ -316,9 +327,9 @@ impl<'s, 'p, H: Hasher + Default> Serializer for &'s mut Survey<'p, H> {
 
 macro_rules! ordered {
     ($($trait:ident $method:ident($($name:ident)?),)*) => {$(
-        impl<H: Hasher + Default> ser::$trait for Container<'_, '_, H> {
+        impl<H: SurveyHasher> ser::$trait for Container<'_, '_, H> {
             type Ok = ();
-            type Error = EncodeError;
+            type Error = BoxedError;
 
             #[cfg_attr(not(debug_assertions), inline(always))]
             fn $method<T: Serialize + ?Sized>(&mut self, $($name: &'static str,)? value: &T) -> Result {
@@ -342,9 +353,9 @@ ordered! {
     SerializeStructVariant serialize_field(name),
 }
 
-impl<H: Hasher + Default> ser::SerializeMap for Container<'_, '_, H> {
+impl<H: SurveyHasher> ser::SerializeMap for Container<'_, '_, H> {
     type Ok = ();
-    type Error = EncodeError;
+    type Error = BoxedError;
 
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result {
         self.survey.value(key)
