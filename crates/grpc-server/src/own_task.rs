@@ -8,8 +8,10 @@
 //!  connection's task                         call's task
 //!  the stand-in future  ◄── head ─────────┐  awaits the handler
 //!  the stand-in body    ◄── frames ─── Outbox ◄── polls the body while the outbox has room
-//!  drops the stand-in   ─── abort ────────►  drops the handler or the body
+//!  drops the stand-in   ─── cancel ───────►  drops the handler or the body
 //! ```
+//!
+//! Calls that start together and finish without waiting [share a task](spawn_call).
 //!
 //! If a connection has only one call, that call's task [polls the connection itself](HeldTurn) when it finishes. The
 //! head, the message and the trailers of a unary response then go out in one write, and no other task is woken.
@@ -28,13 +30,10 @@ use bytes::Bytes;
 use http::{Request, Response, response::Parts};
 use http_body::{Body as _, Frame};
 use parking_lot::{Mutex, MutexGuard};
-use proconsul_budget::standby::HeldTurn;
+use proconsul_budget::standby::{HeldTurn, spawn_call};
 use proconsul_layers::internal::Standby;
 use proconsul_trace::Span;
-use tokio::{
-    sync::watch,
-    task::{AbortHandle, coop},
-};
+use tokio::{sync::watch, task::coop};
 use tonic::{Status, body::Body, codegen::BoxFuture};
 
 use crate::Handler;
@@ -72,7 +71,11 @@ struct Outbox {
     /// Set when the task that runs the handler has ended. It holds the panic, if there was one.
     end: Option<Result<(), Panic>>,
     connection: Option<Waker>,
+    /// The waker of the call's task, while that task waits for room.
     task: Option<Waker>,
+    is_cancelled: bool,
+    /// The waker of the call's task, while that task waits for anything.
+    on_cancel: Option<Waker>,
 }
 
 impl Outbox {
@@ -102,7 +105,8 @@ pub(crate) fn in_own_task(
     let outbox = Arc::<Mutex<Outbox>>::default();
     let sender = Sender { outbox: Arc::clone(&outbox), has_ended: false, _running: running };
     let task = CallTask { stage: TaskStage::New(handler, request), sender, span: Span::current() };
-    TaskResponse(Some(Receiver { outbox, task: tokio::spawn(standby.around(task)).abort_handle(), sending_bytes: 0 }))
+    spawn_call(standby.around(task));
+    TaskResponse(Some(Receiver { outbox, sending_bytes: 0 }))
 }
 
 /// The future through which a connection awaits the response of a handler that runs in a separate task.
@@ -139,11 +143,14 @@ impl Future for CallTask {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let Self { stage, sender, span } = self.get_mut();
+        if sender.outbox.lock().is_cancelled {
+            return Poll::Ready(());
+        }
         let mut turn = HeldTurn::default();
         let result = {
             let _entered = span.enter();
             match catch_unwind(AssertUnwindSafe(|| stage.advance(sender, &mut turn, cx))) {
-                Ok(Poll::Pending) => return Poll::Pending,
+                Ok(Poll::Pending) => return sender.poll_cancelled(cx),
                 // Drop the handler and the body here, before this task polls the connection. Their destructors are the
                 // user's code, and may panic too.
                 polled => polled.and(catch_unwind(AssertUnwindSafe(|| drop(replace(stage, TaskStage::Done))))),
@@ -179,7 +186,7 @@ impl TaskStage {
         while let Self::Responding(body) = self {
             ready!(sender.poll_room(cx));
             // Use tokio's cooperative budget. A body that is always ready would otherwise never yield, so other tasks
-            // could not run and this task could not be aborted.
+            // could not run and this task could not be cancelled.
             ready!(coop::poll_proceed(cx)).made_progress();
             let Some(frame) = ready!(Pin::new(body).poll_frame(cx)) else { break };
             let is_last = !frame.as_ref().is_ok_and(Frame::is_data);
@@ -210,6 +217,16 @@ impl Sender {
         Poll::Pending
     }
 
+    fn poll_cancelled(&self, cx: &mut Context<'_>) -> Poll<()> {
+        let mut outbox = self.outbox.lock();
+        if outbox.is_cancelled {
+            return Poll::Ready(());
+        }
+        // A call is polled by only one task, so its waker stays the same.
+        outbox.on_cancel.get_or_insert_with(|| cx.waker().clone());
+        Poll::Pending
+    }
+
     fn publish(&self, turn: &mut HeldTurn, change: impl FnOnce(&mut Outbox)) {
         let mut outbox = self.outbox.lock();
         change(&mut outbox);
@@ -237,7 +254,6 @@ impl Drop for Sender {
 /// body.
 struct Receiver {
     outbox: Arc<Mutex<Outbox>>,
-    task: AbortHandle,
     /// Size of the last frame that was taken. The connection asks for the next frame when it has sent that one.
     sending_bytes: usize,
 }
@@ -282,7 +298,10 @@ impl http_body::Body for Receiver {
 
 impl Drop for Receiver {
     fn drop(&mut self) {
-        self.task.abort();
+        let mut outbox = self.outbox.lock();
+        outbox.is_cancelled = true;
+        let task = outbox.on_cancel.take();
+        unlock_and_wake(outbox, task);
     }
 }
 

@@ -122,7 +122,7 @@ impl Method {
         Self { fits: None, ..watching(signature, move |context, argument, _| handler(context, argument)) }
     }
 
-    /// Runs this method's calls in their connection's task, instead of spawning a task for each call.
+    /// Runs this method's calls in their connection's task, and not in tasks of their own.
     ///
     /// While such a call decodes, computes or blocks, the connection's other calls and its pings wait. A streaming call always gets its own
     /// task.

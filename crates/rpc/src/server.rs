@@ -56,7 +56,7 @@ const CANCELLATION_TIME_MAX: Duration = Duration::from_secs(1);
 ///
 /// Keep the handle, because dropping it closes all listeners and connections at once. Use [`stop`](Self::stop) for a graceful shutdown.
 ///
-/// Each call has its own task, unless it is [inline](ServerBuilder::inline).
+/// A call runs outside its connection's task, unless it is [inline](ServerBuilder::inline).
 #[must_use = "a server stops when it is dropped"]
 pub struct Server {
     pub(crate) port: Arc<Port>,

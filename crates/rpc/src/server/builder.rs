@@ -192,7 +192,7 @@ impl ServerBuilder {
         Self { handshake_timeout: Some(timeout), ..self }
     }
 
-    /// Runs the calls of a service or a method in their connection's task, instead of spawning a task for each call.
+    /// Runs the calls of a service or a method in their connection's task, and not in tasks of their own.
     ///
     /// `name` is `Service` or `Service.Method` for net/rpc, `package.Service` or `package.Service/Method` for gRPC, or `*` for all methods.
     ///

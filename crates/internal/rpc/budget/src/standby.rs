@@ -13,6 +13,7 @@
 //! it moves the connection to a substitute task, as [`spawn`] describes.
 //!
 //! When no more notes arrive, the thread sleeps without a timer. Consul's handlers never block, so an agent does not [`start`] the thread.
+mod batch; // the calls that a connection starts together share a few tasks
 mod movable; // a future that a substitute task can take over
 mod schedule; // when the thread checks its notes
 mod turn; // a lone call's task polls its connection
@@ -34,13 +35,14 @@ use std::{
 
 use tokio::{runtime::Handle, task::JoinHandle};
 
+pub use self::{
+    batch::spawn_call,
+    schedule::TICK,
+    turn::{HeldTurn, offer_turn},
+};
 use self::{
     movable::Movable,
     schedule::{CheckResult, Schedule},
-};
-pub use self::{
-    schedule::TICK,
-    turn::{HeldTurn, offer_turn},
 };
 
 /// Set once the watchdog thread has been started. The function is called each time a connection's task is stuck behind a blocked tokio

@@ -1,13 +1,15 @@
-//! Spawns a task for each net/rpc call that does not run inline, and tracks those tasks so that a shutdown can wait for them.
+//! Runs the net/rpc calls that are not inline outside their connection's task, and tracks them so that a shutdown can wait for them.
 use std::{
+    panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
+    thread,
 };
 
 use futures_util::FutureExt;
 use pin_project_lite::pin_project;
-use proconsul_budget::standby::{HeldTurn, PollFlag};
+use proconsul_budget::standby::{HeldTurn, PollFlag, spawn_call};
 use proconsul_netrpc::{Answer, Fault};
 use proconsul_trace::Span;
 use tokio::sync::{oneshot, watch};
@@ -66,7 +68,7 @@ impl<F: Future> Future for Running<F> {
 }
 
 pin_project! {
-    /// The task of a unary call.
+    /// The task of a unary call. It ends early if the receiver of its response is dropped.
     ///
     /// The task sends the response to the connection through a channel. If the connection's task has offered that (see [`HeldTurn`]), this
     /// task then polls the connection instead of waking it, and so writes the response itself. None of the user's code runs between the
@@ -74,7 +76,7 @@ pin_project! {
     struct Responding<F> {
         #[pin]
         running: Option<Running<F>>,
-        responds: Option<oneshot::Sender<Result<Answer, Fault>>>,
+        responds: Option<oneshot::Sender<thread::Result<Result<Answer, Fault>>>>,
     }
 }
 
@@ -83,8 +85,18 @@ impl<F: Future<Output = Result<Answer, Fault>>> Future for Responding<F> {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let mut this = self.project();
-        let Some(running) = this.running.as_mut().as_pin_mut() else { return Poll::Ready(()) };
-        let response = ready!(running.poll(cx));
+        let (Some(running), Some(responds)) = (this.running.as_mut().as_pin_mut(), this.responds.as_mut()) else {
+            return Poll::Ready(());
+        };
+        // `poll_closed` does not suffice, because it returns `Pending` if the handler has used up the task's cooperative budget.
+        if responds.is_closed() {
+            return Poll::Ready(());
+        }
+        let response = match catch_unwind(AssertUnwindSafe(|| running.poll(cx))) {
+            Ok(Poll::Pending) => return responds.poll_closed(cx),
+            Ok(Poll::Ready(response)) => Ok(response),
+            Err(panic) => Err(panic),
+        };
         this.running.set(None);
         let mut turn = HeldTurn::default();
         turn.hold(|| drop(this.responds.take().map(|responds| responds.send(response))));
@@ -104,37 +116,30 @@ impl ConnectionTasks {
         OwnedTask(tokio::spawn(self.running(Box::pin(call))))
     }
 
-    /// Spawns the task of a unary call, in the current span.
+    /// Spawns a unary call, in the current span. It shares its task with other calls of the connection if it finishes without waiting.
     pub(super) fn spawn_responding(
         &self,
         call: impl Future<Output = Result<Answer, Fault>> + Send + 'static,
     ) -> RespondingTask {
         let (responds, response) = oneshot::channel();
-        let task = tokio::spawn(Responding { running: Some(self.running(call)), responds: Some(responds) });
-        RespondingTask { response, task: OwnedTask(task) }
+        spawn_call(Responding { running: Some(self.running(call)), responds: Some(responds) });
+        RespondingTask(response)
     }
 }
 
-/// A future for the response of a spawned call. If the task has panicked, polling this future resumes the panic. Dropping it aborts the
-/// task.
-pub(in crate::server) struct RespondingTask {
-    response: oneshot::Receiver<Result<Answer, Fault>>,
-    /// Aborts the task on drop. That is safe even while the task is writing its response, because an abort never interrupts a poll.
-    task: OwnedTask<()>,
-}
+/// A future for the response of a spawned call. If the call has panicked, polling this future resumes the panic. Dropping it cancels the
+/// call.
+pub(in crate::server) struct RespondingTask(oneshot::Receiver<thread::Result<Result<Answer, Fault>>>);
 
 impl Future for RespondingTask {
     type Output = Result<Answer, Fault>;
 
     #[inline]
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        if !self.response.is_terminated()
-            && let Ok(response) = ready!(self.response.poll_unpin(cx))
-        {
-            return Poll::Ready(response);
-        }
-        // The task has panicked, or its runtime has shut down.
-        ready!(self.task.poll_unpin(cx));
-        Poll::Ready(Err(error_texts::aborted(ServerStops)))
+        Poll::Ready(match ready!(self.0.poll_unpin(cx)) {
+            Ok(response) => response.unwrap_or_else(|panic| resume_unwind(panic)),
+            // The call's runtime has shut down.
+            Err(_) => Err(error_texts::aborted(ServerStops)),
+        })
     }
 }

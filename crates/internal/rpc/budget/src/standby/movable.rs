@@ -21,9 +21,14 @@ use tokio::{
     task::{JoinHandle, coop},
 };
 
-use super::{HeldTurn, Note, ON_TAKEOVER, leave, lock, turn::IS_OFFERED};
+use super::{
+    HeldTurn, Note, ON_TAKEOVER,
+    batch::{StartedCalls, defers_wake_up},
+    leave, lock,
+    turn::IS_OFFERED,
+};
 
-type BoxedFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
+pub(super) type BoxedFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 pub(super) struct Movable {
     pub(super) runtime: Handle,
@@ -137,7 +142,9 @@ impl Movable {
     fn run(self: &Arc<Self>, mut future: BoxedFuture, waker: &Waker) -> Poll<()> {
         IS_OFFERED.set(false);
         let ending = EndUnlessForgotten(self);
-        if future.as_mut().poll(&mut Context::from_waker(waker)).is_ready() {
+        let (polled, calls) = StartedCalls::during(|| future.as_mut().poll(&mut Context::from_waker(waker)));
+        calls.spawn(self);
+        if polled.is_ready() {
             // Drop the future before the guard `ending`, which lets the connection's task finish. Whoever joins that task then knows that
             // the connection's resources have been released.
             drop(future);
@@ -237,7 +244,8 @@ impl Wake for Movable {
         let mut state = lock(&self.state);
         // Do not wake the connection's task while the connection is being polled, because the polling task does so afterwards. Do not wake
         // it either if the wake-up comes from a handler's task that will poll the connection itself.
-        let is_deferred = state.future.is_none() || state.is_offered && HeldTurn::intercepts(self);
+        let is_deferred =
+            state.future.is_none() || defers_wake_up(self) || state.is_offered && HeldTurn::intercepts(self);
         let runner = if is_deferred { None } else { state.runner.take() };
         self.mark_due(state);
         if let Some(runner) = runner {

@@ -1,6 +1,7 @@
 use std::{
+    collections::HashSet,
     future::{pending, poll_fn},
-    sync::mpsc,
+    sync::{Barrier, mpsc},
     task::Poll,
     time::Duration,
 };
@@ -212,5 +213,85 @@ impl std::task::Wake for Tell {
     fn wake(self: Arc<Self>) {
         // Sending fails only if the test has already ended.
         let _ = self.0.send(());
+    }
+}
+
+/// Spawns a connection that starts these calls in one poll, and then stays open.
+fn start_together(runtime: &Runtime, calls: impl IntoIterator<Item: Future<Output = ()> + Send + 'static>) {
+    let calls = Vec::from_iter(calls);
+    let _entered = runtime.enter();
+    spawn(async move {
+        calls.into_iter().for_each(spawn_call);
+        pending().await
+    });
+}
+
+#[test]
+fn calls_that_finish_at_once_share_a_task() {
+    let runtime = runtime(2);
+    // On a busy machine, each call of a batch may outlast the time slice.
+    for _ in 0..1000 {
+        let (sender, tasks) = mpsc::channel();
+        start_together(
+            &runtime,
+            vec![sender; 8].into_iter().map(|sender| async move { sender.send(task::id()).unwrap() }),
+        );
+        if HashSet::<task::Id>::from_iter(tasks).len() <= 2 {
+            return;
+        }
+    }
+    panic!("each batch has had more than two tasks");
+}
+
+#[test]
+fn a_call_that_waits_keeps_its_task_and_a_panic_spares_the_other_calls() {
+    let (runtime, (sender, results)) = (runtime(2), mpsc::channel());
+    let call = |(number, sender): (usize, mpsc::Sender<bool>)| async move {
+        assert!(number % 3 != 0, "on purpose");
+        let first_task = task::id();
+        if number % 3 == 1 {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        sender.send(task::id() == first_task).unwrap();
+    };
+    start_together(&runtime, vec![sender; 9].into_iter().enumerate().map(call));
+    assert_eq!(Vec::from_iter(results), [true; 6]);
+}
+
+/// Each call blocks until all have begun.
+#[test]
+fn calls_that_block_run_on_all_workers_and_beyond_them_with_block_in_place() {
+    for (workers, calls) in [(2, 2), (4, 4), (2, 12)] {
+        let runtime = Builder::new_multi_thread().worker_threads(workers).build().unwrap();
+        runtime.block_on(async { start(|| {}).unwrap() });
+        for _ in 0..20 {
+            let (barrier, (sender, ended)) = (Arc::new(Barrier::new(calls)), mpsc::channel());
+            let call = |(barrier, sender): (Arc<Barrier>, mpsc::Sender<()>)| async move {
+                let _leader = if calls > workers { task::block_in_place(|| barrier.wait()) } else { barrier.wait() };
+                sender.send(()).unwrap();
+            };
+            start_together(&runtime, vec![(barrier, sender); calls].into_iter().map(call));
+            if (0..calls).any(|_| ended.recv_timeout(PATIENCE).is_err()) {
+                runtime.shutdown_background();
+                panic!("{calls} calls have not run together on {workers} workers");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_response_does_not_wait_for_a_later_call_that_blocks() {
+    let runtime = runtime(2);
+    for _ in 0..20 {
+        let ((responds, response), (release, gate), (ends, end)) =
+            (oneshot::channel(), mpsc::channel(), mpsc::channel());
+        let _entered = runtime.enter();
+        spawn(async move {
+            spawn_call(async { HeldTurn::default().hold(|| responds.send(()).unwrap()) });
+            spawn_call(async move { ends.send(gate.recv_timeout(PATIENCE)).unwrap() });
+            response.await.unwrap();
+            release.send(()).unwrap();
+        });
+        assert_eq!(end.recv(), Ok(Ok(())));
     }
 }

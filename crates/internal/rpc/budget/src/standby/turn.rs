@@ -63,6 +63,14 @@ impl HeldTurn {
         }
     }
 
+    /// Returns true while this thread hands over a response in [`hold`](Self::hold).
+    pub(super) fn is_holding() -> bool {
+        let held = HELD.take();
+        let is_holding = held.is_some();
+        HELD.set(held);
+        is_holding
+    }
+
     /// Returns true if this thread will poll `connection` itself, so that its task need not be woken.
     ///
     /// That is so for the first connection that is woken while a handler's response is handed over in [`hold`](Self::hold).
