@@ -38,7 +38,7 @@ use crate::{
 /// once. The bytes of a longer request are returned as the handler reads them.
 const WHOLE_BODY_BYTES_MAX: usize = 4 * 1024;
 
-/// For this long after it has spawned several handler tasks, a connection yields before it writes, so that their
+/// For this long after it has set several handler tasks going, a connection yields before it writes, so that their
 /// responses can share one write. See [`Calls::expects_more_responses`].
 const SHORT_CALL_TIME: Duration = Duration::from_micros(250);
 
@@ -51,7 +51,7 @@ pub(super) struct Calls {
     pending: HashMap<u32, Box<ActiveCall>>,
     /// The stream IDs of the calls that are ready to be polled, in polling order.
     runnable: VecDeque<u32>,
-    /// How many handler tasks the connection's last poll spawned, and when it spawned the last one.
+    /// How many handler tasks the connection's last poll has started or given the end of their requests, and when it last did so.
     started_tasks: Option<(usize, Instant)>,
     /// The streams whose flow-control window [`Calls::pace_messages`] has to reconsider, because the large message that
     /// their handler waits for has changed.
@@ -92,6 +92,7 @@ struct ActiveCall {
     /// True once a streaming response has begun.
     streams: bool,
     understands_marks: bool,
+    has_own_task: bool,
     /// The call's metrics and span. They move into the `ResponseBody` when the response begins.
     measured: Measured,
 }
@@ -161,6 +162,9 @@ impl Calls {
                     call.request = None;
                     if matches!(call.stage, CallStage::Answered) {
                         self.remove(stream);
+                    } else if call.has_own_task {
+                        // Clients often send a request's headers and its message in separate writes, so a unary handler starts only now.
+                        self.count_started_task(tokio::time::Instant::now().into_std());
                     }
                 }
             }
@@ -198,7 +202,7 @@ impl Calls {
         }
     }
 
-    /// Returns true, once, if the connection's last poll has just spawned several handler tasks. The connection then
+    /// Returns true, once, if the connection's last poll has just set several handler tasks going. The connection then
     /// yields before it writes.
     ///
     /// tokio runs a woken task directly after the task that woke it (the LIFO slot). The connection would therefore run
@@ -207,6 +211,10 @@ impl Calls {
     pub(super) fn expects_more_responses(&mut self) -> bool {
         let is_recent = |at| tokio::time::Instant::from_std(at).elapsed() < SHORT_CALL_TIME;
         self.started_tasks.take().is_some_and(|(count, last)| count > 1 && is_recent(last))
+    }
+
+    fn count_started_task(&mut self, now: Instant) {
+        self.started_tasks = Some((self.started_tasks.map_or(0, |(count, _)| count) + 1, now));
     }
 
     /// Returns true if a call may be ready to run: one was woken, a new request can start, or a blocked response can send again.
@@ -301,13 +309,14 @@ impl Calls {
         };
         measured.begin_span(&mut call);
         let (row, received, wake) = (call.row, call.info.received, CallWaker::new(stream, wakeups));
-        if call.own_task.is_some() {
-            self.started_tasks = Some((self.started_tasks.map_or(0, |(count, _)| count) + 1, received));
-        }
+        let has_own_task = call.own_task.is_some();
         let (stage, waker) = (CallStage::Handling(self.layers.call(call)), Waker::from(Arc::clone(&wake)));
         if is_counted_as_stream(row) {
             surface.counts.streams.increment(1);
             surface.counts.streams_now.increment(1.0);
+        }
+        if has_own_task {
+            self.count_started_task(received);
         }
         Some(Box::new(ActiveCall {
             stream,
@@ -321,6 +330,7 @@ impl Calls {
             listed: None,
             streams: false,
             understands_marks,
+            has_own_task,
             measured,
         }))
     }
