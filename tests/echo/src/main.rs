@@ -32,7 +32,8 @@ struct Options {
     /// For the shop: order, quiet, orders, upload, shared-upload, chain, compute or beside, and on net/rpc also upload-64k,
     /// upload-8m, upload-text, download-64k, download, download-8m, burst or burst-20k. For the echo: sizes of a byte string,
     /// `record` for a structure of 1 KiB, or `stream` for replies of 100 bytes. Kinds of values, on net/rpc: vectors,
-    /// blob, peers, log, hashes, events, names, login, numbers, scores, payments, receipts, tree, strings, points, vertices, hosts or labels.
+    /// blob, peers, log, hashes, events, names, login, numbers, scores, payments, receipts, tree, strings, points, vertices, hosts,
+    /// labels, levels, tasks, balances or samples.
     /// Other calls, as CALL:SIZE or CALL:SIZE:gzip: unary, server-stream, client-stream, bidi-stream or new-client with a number of entries, or
     /// new-connection with a number of bytes.
     #[arg(

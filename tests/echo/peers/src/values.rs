@@ -60,6 +60,10 @@ kinds! {
     Vertices "2,000 structs of three `f32`" Vec<Vertex> = |it| many(it, 2000, |it| Vertex { x: it.f32(), y: it.f32(), z: it.f32() });
     Hosts "200 IPv6 addresses" Vec<IpAddr> = |it| many(it, 200, |it| Ipv6Addr::from_bits(0x2001_0db8 << 96 | it.u128(..1 << 64)).into());
     Labels "a map of 1,000 strings" BTreeMap<String, String> = |it| many(it, 1000, |it| (word(it), word(it)));
+    Levels "5,000 unit variants" Vec<Level> = |it| many(it, 5000, level);
+    Tasks "200 records with options, an enum and a `Duration`" Vec<Task> = |it| many(it, 200, task);
+    Balances "a map of 500 UUIDs to `u64`" HashMap<Uuid, u64> = |it| many(it, 500, |it| (id(it), it.u64(..100_000)));
+    Samples "2,000 pairs of an `i64` and an `f64`" Vec<(i64, f64)> = |it| many(it, 2000, |it| (it.i64(1 << 40..1 << 41), it.f64()));
 }
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -114,6 +118,31 @@ pub struct Node {
     children: Vec<Self>,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Level {
+    Trace,
+    Debug,
+    Info,
+    Warning,
+    Error,
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub struct Task {
+    id: u64,
+    owner: Option<String>,
+    parent: Option<u64>,
+    state: TaskState,
+    timeout: Duration,
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub enum TaskState {
+    Queued,
+    Running { worker: u32 },
+    Failed(String),
+}
+
 fn many<T, All: FromIterator<T>>(random: &mut Rng, count: usize, one: impl Fn(&mut Rng) -> T) -> All {
     (0..count).map(|_| one(random)).collect()
 }
@@ -149,6 +178,24 @@ fn event(random: &mut Rng) -> Event {
         1 => Event::Key(random.u32(..1000)),
         2 => Event::Move(random.i32(-1000..1000), random.i32(-1000..1000)),
         _ => Event::Rename { id: random.u64(..1 << 24), name: word(random) },
+    }
+}
+
+fn level(random: &mut Rng) -> Level {
+    [Level::Trace, Level::Debug, Level::Info, Level::Warning, Level::Error][random.usize(..5)]
+}
+
+fn task(random: &mut Rng) -> Task {
+    Task {
+        id: random.u64(..1 << 24),
+        owner: random.bool().then(|| word(random)),
+        parent: random.bool().then(|| random.u64(..1 << 24)),
+        state: match random.u8(..3) {
+            0 => TaskState::Queued,
+            1 => TaskState::Running { worker: random.u32(..1000) },
+            _ => TaskState::Failed(word(random)),
+        },
+        timeout: Duration::from_millis(random.u64(..600_000)),
     }
 }
 
