@@ -1,4 +1,4 @@
-//! Makes tables of the results. A ratio to tonic or tarpc divides by the better of that peer's two configurations.
+//! Makes tables of the results. A ratio to tonic, tarpc or razor-rpc divides by the better of that peer's two configurations.
 use clap::ValueEnum;
 use echo_peers::{message::Message, shop::Job};
 
@@ -48,11 +48,15 @@ pub fn tables(Results { cells, memory }: &Results) -> Vec<Table> {
         with_rivals("the shop on gRPC: calls a second", GRPC, &rates, f64::max),
         with_rivals("the shop on net/rpc: calls a second", NETRPC, &rates, f64::max),
         with_peers("the bridge: CPU of the client, µs", &[ProconsulBridge, ProconsulGrpc, Tonic], &clients),
-        with_peers("net/rpc: CPU for each call, µs", &[ProconsulRpc, Tarpc, VoloThrift, GoNetrpc, RawTcp], &echo),
-        with_peers("gRPC: CPU for each call, µs", &[ProconsulGrpc, Tonic, GrpcGo], &echo),
+        with_peers(
+            "net/rpc: CPU for each call, µs",
+            &[ProconsulRpc, Tarpc, RazorRpc, VoloThrift, GoNetrpc, RawTcp],
+            &echo,
+        ),
+        with_peers("gRPC: CPU for each call, µs", &[ProconsulGrpc, Tonic, NtexGrpc, GrpcGo], &echo),
         with_peers("server's CPU under tonic's client, µs", &[ProconsulGrpcServer, Pajamax, Tonic], &servers),
-        with_peers("net/rpc: an idle connection, kB", &[ProconsulRpc, Tarpc, VoloThrift, GoNetrpc], &memory),
-        with_peers("gRPC: an idle connection, kB", &[ProconsulGrpc, Tonic, GrpcGo], &memory),
+        with_peers("net/rpc: an idle connection, kB", &[ProconsulRpc, Tarpc, RazorRpc, VoloThrift, GoNetrpc], &memory),
+        with_peers("gRPC: an idle connection, kB", &[ProconsulGrpc, Tonic, NtexGrpc, GrpcGo], &memory),
         pairs("CPU of client/server, µs", cells, |all| [all.client, all.server]),
         pairs("page faults of client/server", cells, |all| all.page_faults),
         pairs("latency, p50/p99, µs", cells, |all| [all.p50, all.p99]),

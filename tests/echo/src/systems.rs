@@ -13,7 +13,7 @@ use echo_peers::{
     interfaces::Call,
     load::{Load, follow_commands},
     message::Message,
-    raw_tcp, with_pajamax, with_tarpc, with_volo,
+    raw_tcp, with_ntex, with_pajamax, with_razor, with_tarpc, with_volo,
 };
 use tokio::runtime::Runtime;
 
@@ -22,18 +22,26 @@ use crate::{Case, report::NETRPC};
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum System {
     ProconsulRpc,
+    /// The echo with the default settings: neither `inline` nor `repeatable`.
+    ProconsulRpcDefault,
     Tarpc,
     /// With its default settings.
     TarpcDefault,
+    RazorRpc,
+    /// With its default settings and codec.
+    RazorRpcDefault,
     VoloThrift,
     GoNetrpc,
     RawTcp,
     ProconsulGrpc,
+    /// The echo with the default settings: not `inline`.
+    ProconsulGrpcDefault,
     /// Through `Channel::into_tonic`.
     ProconsulBridge,
     Tonic,
     /// With its default settings.
     TonicDefault,
+    NtexGrpc,
     GrpcGo,
     /// Under tonic's client.
     ProconsulGrpcServer,
@@ -64,9 +72,12 @@ impl System {
         self != self.tuned()
     }
 
-    /// Returns the tuned configuration of a peer that has two, or else this system.
+    /// Returns the tuned configuration of a system that has two, or else this system.
     pub fn tuned(self) -> Self {
         match self {
+            Self::ProconsulRpcDefault => Self::ProconsulRpc,
+            Self::ProconsulGrpcDefault => Self::ProconsulGrpc,
+            Self::RazorRpcDefault => Self::RazorRpc,
             Self::TonicDefault => Self::Tonic,
             Self::TarpcDefault => Self::Tarpc,
             other => other,
@@ -74,7 +85,11 @@ impl System {
     }
 
     pub fn runs(self, Case { message, shape, has_tls }: Case) -> bool {
+        let is_echo = matches!(message, Message::Bytes(_) | Message::Record);
         match (self, message) {
+            // For the shop, the values and the other calls, `proconsul-rpc` and `proconsul-grpc` have the defaults themselves.
+            (Self::ProconsulRpcDefault | Self::ProconsulGrpcDefault, _) => is_echo || message == Message::Stream,
+            (Self::NtexGrpc | Self::RazorRpc | Self::RazorRpcDefault, _) => is_echo && !has_tls,
             (_, Message::Other(exchange)) => match (self.tuned(), exchange.call) {
                 (Self::ProconsulGrpc | Self::Tonic, call) => call != Call::NewConnection,
                 _ if exchange.has_gzip => false,
@@ -102,12 +117,14 @@ impl System {
     /// Starts a server in the background, and returns its address.
     pub fn serve(self, runtime: &Runtime, in_flight: usize) -> Result<SocketAddr> {
         match self {
-            Self::ProconsulRpc => runtime.block_on(builder::serve(builder::server())),
-            Self::ProconsulGrpc | Self::ProconsulGrpcServer | Self::ProconsulBridge => {
+            Self::ProconsulRpc | Self::ProconsulRpcDefault => runtime.block_on(builder::serve(builder::server())),
+            Self::ProconsulGrpc | Self::ProconsulGrpcDefault | Self::ProconsulGrpcServer | Self::ProconsulBridge => {
                 runtime.block_on(builder::serve(grpc::server()))
             }
             Self::Tonic | Self::TonicDefault => with_tonic::serve(runtime),
+            Self::NtexGrpc => with_ntex::serve(),
             Self::Pajamax => with_pajamax::serve(),
+            Self::RazorRpc | Self::RazorRpcDefault => with_razor::serve(runtime),
             Self::Tarpc | Self::TarpcDefault => with_tarpc::serve(runtime),
             Self::VoloThrift => with_volo::serve(runtime, in_flight),
             Self::RawTcp => raw_tcp::serve(runtime),
@@ -119,11 +136,15 @@ impl System {
 
     pub fn load(self, load: Load) -> Result<()> {
         match self {
-            Self::ProconsulRpc => follow_commands::<builder::Client>(load, 1),
-            Self::ProconsulGrpc => follow_commands::<with_tonic::Client<grpc::Proconsul>>(load, 1),
+            Self::ProconsulRpc | Self::ProconsulRpcDefault => follow_commands::<builder::Client>(load, 1),
+            Self::ProconsulGrpc | Self::ProconsulGrpcDefault => {
+                follow_commands::<with_tonic::Client<grpc::Proconsul>>(load, 1)
+            }
             Self::ProconsulBridge => follow_commands::<with_tonic::Client<grpc::Bridged>>(load, 1),
             Self::Tonic | Self::TonicDefault | Self::Pajamax | Self::ProconsulGrpcServer => with_tonic::load(load),
             Self::Tarpc | Self::TarpcDefault => with_tarpc::load(load),
+            Self::NtexGrpc => with_ntex::load(load),
+            Self::RazorRpc | Self::RazorRpcDefault => with_razor::load(load),
             Self::VoloThrift => with_volo::load(load),
             Self::RawTcp => raw_tcp::load::<raw_tcp::Direct>(load),
             Self::ProconsulPort => raw_tcp::load::<parts::ToPort>(load),

@@ -7,7 +7,9 @@ pub mod raw_tcp;
 pub mod shop; // a service as applications write it
 pub mod transfer; // many bytes in one direction
 pub mod values; // vectors, hashes, addresses and other kinds of values
+pub mod with_ntex;
 pub mod with_pajamax;
+pub mod with_razor;
 pub mod with_tarpc;
 pub mod with_tonic;
 pub mod with_volo;

@@ -78,31 +78,89 @@ pub trait EchoClient: Clone + Send + 'static {
     }
 }
 
-/// Follows the commands on standard input. One echo counts as `batch` calls.
+/// The latencies of each caller.
+pub type Latencies = Vec<Vec<Duration>>;
+
+/// The connections of a client's process, and the runtime on which their callers run.
+pub trait Connections {
+    fn count(&self) -> usize;
+
+    /// Adds connections, and checks the content of one reply on each.
+    fn connect(&mut self, count: usize) -> Result<()>;
+
+    fn run(&mut self, until: Until) -> Result<Latencies>;
+
+    /// Follows `dial`, or a command of [`transfer::run`].
+    fn transfer(&mut self, _command: &str, _number: usize) -> Result<()> {
+        bail!("this system has no transfers")
+    }
+}
+
+struct TokioConnections<C> {
+    clients: Vec<C>,
+    runtime: Runtime,
+    load: Load,
+    payload: Bytes,
+}
+
+impl<C: EchoClient> Connections for TokioConnections<C> {
+    fn count(&self) -> usize {
+        self.clients.len()
+    }
+
+    fn connect(&mut self, count: usize) -> Result<()> {
+        self.runtime.block_on(connect(&mut self.clients, self.load, count, &self.payload))
+    }
+
+    fn run(&mut self, until: Until) -> Result<Latencies> {
+        self.runtime.block_on(run(&self.clients, self.load, until, &self.payload))
+    }
+
+    fn transfer(&mut self, command: &str, number: usize) -> Result<()> {
+        if command == "dial" {
+            for _ in 0..number {
+                self.clients.push(self.runtime.block_on(C::connect(self.load))?);
+            }
+            return Ok(());
+        }
+        let callers = self.clients.iter().flat_map(|client| vec![client.clone(); self.load.in_flight]);
+        let calls = callers.map(|client| transfer::run(client, command.to_owned(), number).boxed());
+        run_all(&self.runtime, calls.collect())
+    }
+}
+
+/// Follows the commands on standard input with a client that runs on tokio. One echo counts as `batch` calls.
 pub fn follow_commands<C: EchoClient>(load: Load, batch: usize) -> Result<()> {
-    let runtime = Runtime::new()?;
     let (bytes, batch) = match load.message {
         Message::Bytes(bytes) => (bytes * batch, batch),
         Message::Other(Exchange { call: Call::NewConnection, size, .. }) => (size, 1),
         Message::Record | Message::Shop(_) | Message::Value(_) | Message::Other(_) => (100, 1),
         Message::Stream => (100, STREAM_ITEMS),
     };
-    // Static, so that all callers share it without a reference count, as they do in Go.
-    let payload = Bytes::from_static(Vec::from_iter((0..bytes).map(|position| (position % 251) as u8)).leak());
-    let mut clients: Vec<C> = Vec::new();
+    let payload = Bytes::from_static(payload(bytes));
+    drive(TokioConnections::<C> { clients: Vec::new(), runtime: Runtime::new()?, load, payload }, load, batch)
+}
+
+/// Returns a byte string to echo. It is static, so that all callers share it without a reference count, as they do in Go.
+pub fn payload(bytes: usize) -> &'static [u8] {
+    Vec::from_iter((0..bytes).map(|position| (position % 251) as u8)).leak()
+}
+
+/// Follows the commands on standard input. One echo counts as `batch` calls.
+pub fn drive(mut connections: impl Connections, load: Load, batch: usize) -> Result<()> {
     let mut latencies = Vec::new();
     for line in io::stdin().lines() {
         let line = line?;
         let (command, number) = line.split_once(' ').unwrap_or((&line, "0"));
         let number: usize = number.parse()?;
         let response = match command {
-            "connect" => runtime.block_on(connect(&mut clients, load, number, &payload))?,
+            "connect" => connections.connect(number).map(|()| number)?,
             "run" | "calls" => {
                 let until = match command {
                     "run" => Until::Time(Instant::now() + Duration::from_millis(number as u64)),
-                    _ => Until::Calls(number.div_ceil(clients.len() * load.in_flight * batch)),
+                    _ => Until::Calls(number.div_ceil(connections.count() * load.in_flight * batch)),
                 };
-                latencies = runtime.block_on(run(&clients, load, until, &payload))?;
+                latencies = connections.run(until)?;
                 latencies.iter().map(Vec::len).sum::<usize>() * batch
             }
             "percentile" => {
@@ -111,18 +169,7 @@ pub fn follow_commands<C: EchoClient>(load: Load, batch: usize) -> Result<()> {
                 all.select_nth_unstable(rank).1.as_nanos() as usize
             }
             "mark" => mark(),
-            "dial" => {
-                for _ in 0..number {
-                    clients.push(runtime.block_on(C::connect(load))?);
-                }
-                number
-            }
-            _ => {
-                let callers = clients.iter().flat_map(|client| vec![client.clone(); load.in_flight]);
-                let calls = callers.map(|client| transfer::run(client, command.to_owned(), number).boxed());
-                run_all(&runtime, calls.collect())?;
-                number
-            }
+            _ => connections.transfer(command, number).map(|()| number)?,
         };
         println!("{response}");
     }
@@ -140,7 +187,7 @@ pub fn mark() -> usize {
 }
 
 #[derive(Clone, Copy)]
-enum Until {
+pub enum Until {
     Time(Instant),
     /// Calls of each caller.
     Calls(usize),
@@ -153,10 +200,18 @@ impl Until {
             Self::Calls(limit) => calls >= limit,
         }
     }
+
+    /// Records the latency of a call that has just completed, and starts the clock for the next. Returns true if the caller is done.
+    #[inline]
+    pub fn count_call(self, latencies: &mut Vec<Duration>, began: &mut Instant) -> bool {
+        let now = Instant::now();
+        latencies.push(now - *began);
+        *began = now;
+        self.is_reached(latencies.len(), now)
+    }
 }
 
-/// Adds connections, and checks the content of one reply on each.
-async fn connect<C: EchoClient>(clients: &mut Vec<C>, load: Load, count: usize, payload: &Bytes) -> Result<usize> {
+async fn connect<C: EchoClient>(clients: &mut Vec<C>, load: Load, count: usize, payload: &Bytes) -> Result<()> {
     for _ in 0..count {
         let mut client = C::connect(load).await?;
         match load.message {
@@ -180,11 +235,10 @@ async fn connect<C: EchoClient>(clients: &mut Vec<C>, load: Load, count: usize, 
         }
         clients.push(client);
     }
-    Ok(count)
+    Ok(())
 }
 
-/// Returns the latencies of each caller.
-async fn run<C: EchoClient>(clients: &[C], load: Load, until: Until, payload: &Bytes) -> Result<Vec<Vec<Duration>>> {
+async fn run<C: EchoClient>(clients: &[C], load: Load, until: Until, payload: &Bytes) -> Result<Latencies> {
     if !matches!(load.message, Message::Shop(job) if job.is_burst()) {
         return run_callers(clients, load, until, payload).await;
     }
@@ -198,12 +252,7 @@ async fn run<C: EchoClient>(clients: &[C], load: Load, until: Until, payload: &B
     Ok(latencies)
 }
 
-async fn run_callers<C: EchoClient>(
-    clients: &[C],
-    load: Load,
-    until: Until,
-    payload: &Bytes,
-) -> Result<Vec<Vec<Duration>>> {
+async fn run_callers<C: EchoClient>(clients: &[C], load: Load, until: Until, payload: &Bytes) -> Result<Latencies> {
     let mut callers = JoinSet::new();
     for client in clients {
         for _ in 0..load.in_flight {
@@ -269,10 +318,7 @@ async fn call_until<C: EchoClient>(mut client: C, load: Load, payload: Bytes, un
                 ensure!(Box::pin(client.stream_records(exchange.call, item)).await? == ITEMS, "items are missing");
             }
         }
-        let now = Instant::now();
-        latencies.push(now - began);
-        began = now;
-        if until.is_reached(latencies.len(), now) {
+        if until.count_call(&mut latencies, &mut began) {
             return Ok(latencies);
         }
     }

@@ -41,7 +41,7 @@ use crate::{
 };
 
 pub const PATH: &str = "/echo.Echo/Echo";
-const RECORD_PATH: &str = "/echo.Echo/Record";
+pub const RECORD_PATH: &str = "/echo.Echo/Record";
 const REPEAT_PATH: &str = "/echo.Echo/Repeat";
 const FETCH_PATH: &str = "/echo.Echo/Fetch";
 const DOWNLOAD_PATH: &str = "/echo.Echo/Download";
@@ -51,10 +51,10 @@ const COUNT_PATH: &str = "/echo.Echo/Count";
 const RELAY_PATH: &str = "/echo.Echo/Relay";
 
 /// Large enough that flow control never holds a call back.
-const WINDOW_BYTES: u32 = 16 << 20;
+pub const WINDOW_BYTES: u32 = 16 << 20;
 
 /// Large enough for a message in one frame.
-const FRAME_BYTES: u32 = 1 << 20;
+pub const FRAME_BYTES: u32 = 1 << 20;
 
 type BytesCodec = ProstCodec<Bytes, Bytes>;
 

@@ -32,9 +32,17 @@ trait Typed {
     async fn upload(&self, chunks: Streaming<Bytes>) -> proconsul_rpc::Result<Bytes>;
 }
 
-/// It is not `inline`, so it has the defaults.
+/// Its methods are neither `inline` nor `repeatable`, so they have the defaults.
 #[proconsul_rpc::service]
 trait Values {
+    async fn bytes(&self, payload: Bytes) -> Bytes {
+        payload
+    }
+
+    async fn record(&self, record: Record) -> Record {
+        record
+    }
+
     async fn mirror(&self, value: Value) -> Value {
         value
     }
@@ -117,6 +125,8 @@ struct Services {
     typed: TypedClient,
     values: ValuesClient,
     shop: ShopClient,
+    /// Whether the echo calls `values`, whose methods have the defaults.
+    has_defaults: bool,
 }
 
 impl load::EchoClient for Client {
@@ -129,15 +139,16 @@ impl load::EchoClient for Client {
             typed: TypedClient::new(&client),
             values: ValuesClient::new(&client),
             shop: ShopClient::new(&client),
+            has_defaults: !is_tuned(),
         })))
     }
 
     async fn echo(&mut self, payload: Bytes) -> Result<Bytes> {
-        Ok(self.0.bytes.echo(payload).await?)
+        Ok(if self.0.has_defaults { self.0.values.bytes(payload).await? } else { self.0.bytes.echo(payload).await? })
     }
 
     async fn echo_record(&mut self, record: Record) -> Result<Record> {
-        Ok(self.0.typed.record(record).await?)
+        Ok(if self.0.has_defaults { self.0.values.record(record).await? } else { self.0.typed.record(record).await? })
     }
 
     async fn echo_value(&mut self, value: Value) -> Result<Value> {
