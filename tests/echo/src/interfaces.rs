@@ -13,13 +13,10 @@ use echo_peers::{
 use crate::{
     Options,
     System::{self, *},
-    measure::{self, median},
+    measure::{self, RUNS, median},
     report::number,
     table::Table,
 };
-
-/// Runs of each cell. Each has new processes, whose rounds alternate.
-const RUNS: usize = 5;
 
 /// The small and the large input: entries of a record, and bytes on a new connection.
 const ENTRIES: [usize; 2] = [2, 500];

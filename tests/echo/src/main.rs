@@ -3,6 +3,7 @@ mod bad_days; // three servers, of which one fails
 mod chart; // the headline figures as a picture
 mod count; // instructions under callgrind
 mod distance; // round trips on a long link
+mod fastest; // the defaults beside the fastest peers
 mod interfaces; // kinds of values, streams, gzip, new connections and new clients
 mod measure; // starts servers and clients, and reads their CPU time and memory
 mod mesh; // proconsul-mesh beside tonic behind sidecars
@@ -82,6 +83,8 @@ enum Role {
     BadDays,
     /// Counts the round trips of small calls and large transfers on a long link.
     Distance,
+    /// Measures the echo with proconsul's defaults beside ntex-grpc, razor-rpc and tarpc, as the medians of five runs.
+    Fastest,
     /// Measures each kind of value and each other interface beside one peer, as the medians of five runs.
     Interfaces {
         /// Measures only the rows whose labels contain one of these texts.
@@ -192,6 +195,7 @@ fn main() -> Result<()> {
         },
         Some(Role::BadDays) => bad_days::measure()?,
         Some(Role::Distance) => table::publish(vec![distance::measure(&options.systems)?], options.write.as_deref())?,
+        Some(Role::Fastest) => table::publish(fastest::measure(&options)?, options.write.as_deref())?,
         Some(Role::Interfaces { ref filters }) => {
             table::publish(vec![interfaces::measure(&options, filters)?], options.write.as_deref())?
         }

@@ -29,6 +29,9 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Rounds after which the processes are replaced, so that no figure depends on the memory layout of one process.
 const ROUNDS_PER_PROCESS: usize = 4;
 
+/// Runs of each cell in `interfaces` and `fastest`. Each run has new processes, whose rounds alternate.
+pub const RUNS: usize = 5;
+
 /// A round of the quiet service is this many times as long as others, because it has few calls.
 const QUIET_ROUND_FACTOR: u64 = 5;
 
