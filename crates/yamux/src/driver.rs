@@ -5,7 +5,6 @@
 
 mod batch;
 pub(crate) mod control;
-mod gather;
 mod read_buffer;
 pub(crate) mod request;
 mod rest;
@@ -23,7 +22,7 @@ use crate::{
 use batch::Batch;
 use bytes::BufMut;
 pub use control::{Control, Incoming, PingError};
-use gather::Gather;
+use proconsul_flow::Gather;
 pub use read_buffer::ReadBuffer;
 use rest::{IoOrder, Rest};
 pub use shared::ReplyBuffer;

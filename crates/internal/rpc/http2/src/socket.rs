@@ -10,6 +10,7 @@ use std::{
 };
 
 use proconsul_flow::BatchSize;
+pub use proconsul_flow::Gather;
 use tokio::{io::AsyncWrite, task::coop, time::Instant};
 
 pub use self::reader::{Input, Reader};

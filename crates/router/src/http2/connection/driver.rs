@@ -18,7 +18,7 @@ use parking_lot::MutexGuard;
 use proconsul_http2::{
     Output,
     client::{Failure, Session},
-    socket::{Input, Reader, Writer, with_read_buffer},
+    socket::{Gather, Input, Reader, Writer, with_read_buffer},
 };
 use proconsul_mux::internal::is_peer_alert;
 use tokio::{
@@ -68,6 +68,7 @@ pub(super) struct ConnectionTask {
     has_yielded: bool,
     /// The previous poll has postponed its write in order to batch requests, so the next poll must write.
     owes_write: bool,
+    gather: Gather,
     /// The connection has closed, or its pool and all its calls have dropped it.
     is_closing: bool,
     /// The connection was closed by a TLS alert from the server.
@@ -90,6 +91,7 @@ impl ConnectionTask {
             last_turn: None,
             has_yielded: false,
             owes_write: false,
+            gather: Gather::default(),
             is_closing: false,
             has_alert: false,
         }
@@ -146,14 +148,18 @@ impl ConnectionTask {
             let mut callers = 0;
             if is_readable {
                 match self.poll_receive(cx) {
-                    Poll::Ready(woken) => callers = woken,
+                    Poll::Ready(woken) => {
+                        callers = woken;
+                        self.gather.on_input();
+                    }
                     Poll::Pending => is_readable = false,
                 }
             }
-            // This read has woken several callers, so yield before writing, in order to batch their next requests. tokio runs a task right
-            // after the task that woke it, so each request would otherwise get a separate write. A task that yields runs after all those
-            // callers.
-            if !take(&mut self.owes_write) && callers > 1 {
+            // Yield before writing if this read has woken several callers, in order to batch their next requests. tokio runs a task right
+            // after the task that woke it, so each request would otherwise get a separate write. A task that yields usually runs after all
+            // those callers. But another worker may run it earlier, and then the remaining requests are batched as a burst.
+            let is_burst = self.shared.state.lock().session.has_queued() && self.gather.yields();
+            if !take(&mut self.owes_write) && (callers > 1 || is_burst) {
                 self.owes_write = true;
                 break;
             }

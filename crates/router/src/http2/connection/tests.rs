@@ -1,4 +1,10 @@
 //! A connection against the server of the `h2` crate.
+use std::{
+    io,
+    pin::Pin,
+    task::{Context, Poll},
+};
+
 use bytes::Bytes;
 use futures_util::future::{join, join_all};
 use h2::{RecvStream, server::SendResponse};
@@ -9,7 +15,7 @@ use proconsul_http2::{
 };
 use proptest::{collection::vec, prelude::*, sample::select};
 use tokio::{
-    io::{AsyncWriteExt, DuplexStream, copy, duplex, sink},
+    io::{AsyncWrite, AsyncWriteExt, DuplexStream, copy, duplex, sink},
     runtime::{Builder, Runtime},
     time::{sleep, timeout},
 };
@@ -185,4 +191,43 @@ async fn the_ping_of_a_consul_server_that_hears_nothing_does_not_postpone_the_ke
     assert!(!connection.is_over());
     sleep(Duration::from_secs(12)).await;
     assert!(connection.is_over());
+}
+
+/// A writer that reports the size of each write, and discards the bytes.
+struct WriteSizes(tokio::sync::mpsc::UnboundedSender<usize>);
+
+impl AsyncWrite for WriteSizes {
+    fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Poll::Ready(self.0.send(bytes.len()).map(|()| bytes.len()).map_err(io::Error::other))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+}
+
+/// Only the multi-threaded runtime has the LIFO slot, which runs the connection's task right after each caller.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_burst_of_calls_shares_its_writes() {
+    const CALLS: usize = 20;
+    const BODY_BYTES: usize = 2000;
+    let (input, mut server) = duplex(100);
+    server.write_all(&[0, 0, 0, 4, 0, 0, 0, 0, 0]).await.unwrap();
+    let (sizes, mut writes) = tokio::sync::mpsc::unbounded_channel();
+    let io = Box::new(tokio::io::join(input, WriteSizes(sizes)));
+    let connection = Arc::new(Connection::start(io, "a", &Http2Settings::default(), now()).await.unwrap());
+    let callers = [(); CALLS].map(|()| Arc::clone(&connection));
+    // Spawn the callers from the worker, so that all of them are in its run queue before the first one runs.
+    let burst =
+        async move { join_all(callers.map(|it| tokio::spawn(async move { send(&it, BODY_BYTES).await }))).await };
+    let _responses = tokio::spawn(burst).await.unwrap();
+    let mut of_requests = Vec::new();
+    while of_requests.iter().sum::<usize>() < CALLS * BODY_BYTES {
+        of_requests.extend(writes.recv().await.filter(|bytes| *bytes > BODY_BYTES));
+    }
+    assert!(of_requests.len() <= 3, "{of_requests:?}");
 }

@@ -8,8 +8,9 @@
 /// requests. A caller that awaits each response never causes that.
 const BURST_WRITES: u8 = 2;
 
+/// Decides when the task of a client's connection yields before it writes new requests.
 #[derive(Debug, Default)]
-pub(super) struct Gather {
+pub struct Gather {
     unanswered_writes: u8,
     has_yielded: bool,
 }
@@ -17,14 +18,15 @@ pub(super) struct Gather {
 impl Gather {
     /// Returns true if the connection's task should yield before it writes new requests, so that other callers can add theirs to the write.
     #[inline]
-    pub(super) fn yields(&mut self) -> bool {
+    pub fn yields(&mut self) -> bool {
         self.has_yielded = self.unanswered_writes >= BURST_WRITES && !self.has_yielded;
         self.unanswered_writes = self.unanswered_writes.saturating_add(1);
         self.has_yielded
     }
 
+    /// Records that the connection has received input, which ends a burst.
     #[inline]
-    pub(super) fn on_input(&mut self) {
+    pub fn on_input(&mut self) {
         *self = Self::default();
     }
 }
