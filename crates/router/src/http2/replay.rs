@@ -35,7 +35,7 @@ struct ReplayBuffer {
     body: Body,
     ended: bool,
     /// The retry buffer: the chunks that were sent so far, from the beginning of the body.
-    kept: Vec<Bytes>,
+    kept: KeptChunks,
     bytes: usize,
     bytes_max: usize,
     messages: MessageCount,
@@ -50,6 +50,13 @@ struct ReplayBuffer {
     settled: bool,
     /// The number of the attempt that may read the body. An attempt with another number has been superseded, and its body fails.
     turn: u32,
+}
+
+/// A list of chunks that stores the first chunk inline, so that a unary request needs no allocation.
+#[derive(Default)]
+struct KeptChunks {
+    first: Option<Bytes>,
+    later: Vec<Bytes>,
 }
 
 /// The request's body for one attempt. It replays the buffered chunks, and then continues with the caller's body.
@@ -68,7 +75,7 @@ impl Replay {
         Self(Arc::new(Mutex::new(ReplayBuffer {
             body,
             ended,
-            kept: Vec::new(),
+            kept: KeptChunks::default(),
             bytes: 0,
             bytes_max: REPEATABLE_BYTES_MAX + PREFIX_BYTES,
             messages: MessageCount::default(),
@@ -158,15 +165,23 @@ impl ReplayBuffer {
         self.messages.count(piece);
         self.settled |= self.bytes > self.bytes_max;
         if self.settled {
-            self.kept = Vec::new();
+            self.kept = KeptChunks::default();
         } else {
             self.kept.push(piece.clone());
         }
     }
+}
 
-    /// Returns the buffered chunk at this index, which an earlier attempt has sent.
-    fn sent(&self, at: usize) -> Option<Bytes> {
-        self.kept.get(at).cloned()
+impl KeptChunks {
+    fn push(&mut self, chunk: Bytes) {
+        match self.first {
+            None => self.first = Some(chunk),
+            Some(_) => self.later.push(chunk),
+        }
+    }
+
+    fn get(&self, at: usize) -> Option<&Bytes> {
+        at.checked_sub(1).map_or(self.first.as_ref(), |at| self.later.get(at))
     }
 }
 
@@ -195,7 +210,7 @@ impl HttpBody for AttemptBody {
     fn is_end_stream(&self) -> bool {
         let source = self.source.lock();
         let has_rest = self.timed.as_ref().is_some_and(|(_, rest)| !rest.is_empty());
-        source.turn == self.turn && source.ended && self.at >= source.kept.len() && !has_rest
+        source.turn == self.turn && source.ended && source.kept.get(self.at).is_none() && !has_rest
     }
 }
 
@@ -208,7 +223,7 @@ impl AttemptBody {
             // the whole.
             return Poll::Ready(Some(Err(Status::cancelled("another attempt sends the request"))));
         }
-        if let Some(piece) = source.sent(*at) {
+        if let Some(piece) = source.kept.get(*at).cloned() {
             *at += 1;
             return Poll::Ready(Some(Ok(Frame::data(piece))));
         }
