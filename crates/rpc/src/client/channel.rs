@@ -140,7 +140,8 @@ impl Service<http::Request<Body>> for Channel {
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        Box::pin(self.clone().send(request))
+        // Allocate first, so that the large future is built in place. `Box::pin` would build it on the stack and then copy all of it.
+        Box::into_pin(Box::write(Box::new_uninit(), self.clone().send(request)))
     }
 }
 
