@@ -221,10 +221,13 @@ async fn a_burst_of_calls_shares_its_writes() {
     let io = Box::new(tokio::io::join(input, WriteSizes(sizes)));
     let connection = Arc::new(Connection::start(io, "a", &Http2Settings::default(), now()).await.unwrap());
     let callers = [(); CALLS].map(|()| Arc::clone(&connection));
+    // A caller never finishes, because waking the task that joins it would displace the connection's task from the LIFO slot.
+    let call = |connection: Arc<Connection>| async move {
+        let _response = send(&connection, BODY_BYTES).await;
+        std::future::pending::<()>().await;
+    };
     // Spawn the callers from the worker, so that all of them are in its run queue before the first one runs.
-    let burst =
-        async move { join_all(callers.map(|it| tokio::spawn(async move { send(&it, BODY_BYTES).await }))).await };
-    let _responses = tokio::spawn(burst).await.unwrap();
+    tokio::spawn(async move { callers.map(|connection| tokio::spawn(call(connection))) });
     let mut of_requests = Vec::new();
     while of_requests.iter().sum::<usize>() < CALLS * BODY_BYTES {
         of_requests.extend(writes.recv().await.filter(|bytes| *bytes > BODY_BYTES));
