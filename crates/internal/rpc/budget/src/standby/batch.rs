@@ -43,8 +43,8 @@ thread_local! {
 /// # Panics
 /// There is no current runtime.
 pub fn spawn_call(call: impl Future<Output = ()> + Send + 'static) {
-    let call: BoxedFuture = Box::pin(call);
     let Some(mut started) = STARTED.take() else { return drop(tokio::spawn(call)) };
+    let call: BoxedFuture = Box::pin(call);
     match started.first {
         None => started.first = Some(call),
         Some(_) => started.later.push_back(call),
