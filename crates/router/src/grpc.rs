@@ -1,6 +1,6 @@
 //! Channels for tonic's generated clients. This module requires the feature `grpc`.
 pub(crate) mod channel; // the channel
-pub(crate) mod final_status; // follows a response to its trailers
+mod final_status; // follows a response to its trailers
 pub(crate) mod replayable; // a request for the attempts of another crate's picker
 mod routed; // calls through a router
 mod span; // the span of a call

@@ -8,15 +8,13 @@ use tonic::Status;
 use crate::{
     cause::{Cause, origin::is_of_possible_proxy},
     directory::StatusOrigin,
-    http2::answer::{AnswerBody, MessageCount},
+    http2::answer::{AnswerBody, BodyObserver, MessageCount},
     liveness::now,
     router::OpenCall,
     status::Code,
 };
 
-/// Observes the data and the end of a response's body. If the caller drops the response, the observer is dropped without a call of
-/// [`ended`](Self::ended).
-pub(crate) struct StatusObserver {
+struct StatusObserver {
     call: OpenCall,
     /// The time until the response headers arrived. It is `None` for a large or streaming request, whose time is no measure of latency.
     latency: Option<Duration>,
@@ -42,18 +40,17 @@ pub(super) fn follow(call: OpenCall, latency_starts: Option<Instant>, response: 
     if fields::find(response.headers(), "grpc-status").is_some() {
         observer.ended(Ok(Some(response.headers())));
     } else {
-        response.body_mut().observe(observer);
+        response.body_mut().observe(Box::new(observer));
     }
 }
 
-impl StatusObserver {
-    pub(crate) fn data(&mut self, data: &[u8]) {
+impl BodyObserver for StatusObserver {
+    fn data(&mut self, data: &[u8]) {
         self.call.received();
         self.messages.count(data);
     }
 
-    /// Reports that the response has ended with these trailers, or has failed.
-    pub(crate) fn ended(&mut self, end: Result<Option<&HeaderMap>, &Status>) {
+    fn ended(&mut self, end: Result<Option<&HeaderMap>, &Status>) {
         let trailers = match end {
             Ok(trailers) => trailers,
             Err(failure) => {
@@ -83,8 +80,7 @@ impl StatusObserver {
         self.call.report(code, status.message(), None, StatusOrigin::of_response(code));
     }
 
-    /// Notes that the response is about to end, after its server has announced a graceful stop.
-    pub(crate) fn server_stops(&mut self) {
+    fn server_stops(&mut self) {
         self.call.server_stops();
     }
 }

@@ -39,7 +39,6 @@ use crate::{
         Fact,
         origin::{of_possible_proxy, with_outcome},
     },
-    grpc::final_status::StatusObserver,
     liveness::InFlight,
 };
 
@@ -54,6 +53,18 @@ const READ_AHEAD_FRAMES_MAX: usize = 4096;
 
 /// A failure up to this long before the deadline counts as `DEADLINE_EXCEEDED`, because proxies round a deadline down to milliseconds.
 const DEADLINE_SLACK: Duration = Duration::from_millis(1);
+
+/// Observes the data and the end of a response's body. If the caller drops the response, the observer is dropped without a call of
+/// [`ended`](Self::ended).
+pub(crate) trait BodyObserver: Send + Sync {
+    fn data(&mut self, data: &[u8]);
+
+    /// The response has ended with these trailers, or has failed.
+    fn ended(&mut self, end: Result<Option<&HeaderMap>, &Status>);
+
+    /// The response is about to end, after its server has announced a graceful stop.
+    fn server_stops(&mut self);
+}
 
 /// Finds out whether a body consists of exactly one message, by comparing the length in the first message's prefix with the size of all
 /// data.
@@ -114,7 +125,7 @@ struct OpenStream {
     response_timer: Option<Box<ResponseTimer>>,
     /// A future that makes the body fail when it resolves. The mutex is never contended, and exists only to make the body `Sync`.
     failure: Mutex<Option<BoxFuture<'static, Cause>>>,
-    observer: Option<StatusObserver>,
+    observer: Option<Box<dyn BodyObserver>>,
     call: Option<(Arc<Connection>, InFlight)>,
 }
 
@@ -211,7 +222,7 @@ impl AnswerBody {
         }
     }
 
-    pub(crate) fn observe(&mut self, observer: StatusObserver) {
+    pub(crate) fn observe(&mut self, observer: Box<dyn BodyObserver>) {
         if let Some(open) = &mut self.open {
             open.observer = Some(observer);
         }
