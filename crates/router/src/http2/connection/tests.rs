@@ -194,11 +194,11 @@ async fn the_ping_of_a_consul_server_that_hears_nothing_does_not_postpone_the_ke
 }
 
 /// A writer that reports the size of each write, and discards the bytes.
-struct WriteSizes(tokio::sync::mpsc::UnboundedSender<usize>);
+struct WriteSizes(tokio::sync::mpsc::Sender<usize>);
 
 impl AsyncWrite for WriteSizes {
     fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Poll::Ready(self.0.send(bytes.len()).map(|()| bytes.len()).map_err(io::Error::other))
+        Poll::Ready(self.0.try_send(bytes.len()).map(|()| bytes.len()).map_err(io::Error::other))
     }
 
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -217,7 +217,7 @@ async fn a_burst_of_calls_shares_its_writes() {
     const BODY_BYTES: usize = 2000;
     let (input, mut server) = duplex(100);
     server.write_all(&[0, 0, 0, 4, 0, 0, 0, 0, 0]).await.unwrap();
-    let (sizes, mut writes) = tokio::sync::mpsc::unbounded_channel();
+    let (sizes, mut writes) = tokio::sync::mpsc::channel(10 * CALLS);
     let io = Box::new(tokio::io::join(input, WriteSizes(sizes)));
     let connection = Arc::new(Connection::start(io, "a", &Http2Settings::default(), now()).await.unwrap());
     let callers = [(); CALLS].map(|()| Arc::clone(&connection));
