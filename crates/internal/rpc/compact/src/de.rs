@@ -11,6 +11,7 @@ mod name; // a key that is a string
 mod number; // numbers whose type differs between the sender and the receiver
 mod passes; // decodes again where a type wants something else than it was offered
 mod target; // erases the type that is decoded
+mod unchecked; // further passes for a type without `Serialize`
 
 use std::{any::type_name, cell::Cell};
 
