@@ -125,6 +125,12 @@ class Pair:
         rig.link.shape = shape
         return [self.begin(method, size, client + 1) for client in range(clients)]
 
+    def stop(self) -> None:
+        """Kills both programs, so that their keepalives leave the link to the next pair."""
+        for process in (self.client, self.server):
+            process.kill()
+            process.wait()
+
     def _collect(self) -> None:
         assert self.client.stdout
         for line in self.client.stdout:
