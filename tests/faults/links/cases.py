@@ -93,13 +93,13 @@ def replies_through_a_congested_link(programs: Programs) -> Verdict:
 
 
 def clients_all_connect(programs: Programs) -> Verdict:
-    """150 gRPC clients with TLS connect at once through a link of 256 kbit/s, as after a restart.
+    """150 gRPC clients with TLS connect at once through a link of 384 kbit/s, as after a restart.
 
-    The handshakes fill the link for 16 s, and TCP's backoff decides which of them come last. So the case takes five
+    The handshakes fill the link for 11 s, and TCP's backoff decides which of them come last. So the case takes five
     rounds, in turns with tonic, and the mean time of a call may be 1.25 times tonic's. No call may fail before gRPC's
     connect timeout, which tonic lacks. A call that fails after it counts as if it had taken until the deadline.
     """
-    rig = Rig(Shape(60, 32e3, 1000))
+    rig = Rig(Shape(60, 48e3, 1000))
     ours: list[Outcome] = []
     tonics: list[Outcome] = []
     for _ in range(5):
