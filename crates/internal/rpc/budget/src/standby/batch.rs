@@ -138,12 +138,15 @@ impl Batch {
         let began = Instant::now();
         loop {
             let mut call = self.next_call()?;
+            // Dropping this guard restores tokio's cooperative budget, so that each call gets as much as in a task of its own. Otherwise a
+            // ready operation would return `Pending`, and tokio would defer its wake-up until this worker is idle.
+            let _budget = coop::poll_proceed(cx);
             // A call that has finished is dropped in here too, because its destructors are the user's code. The panic hook reports a panic.
             let polled = catch_unwind(AssertUnwindSafe(|| call.as_mut().poll(cx).is_pending().then_some(call)));
             if let Ok(Some(waiting)) = polled {
                 return Some(waiting);
             }
-            if began.elapsed() > TIME_SLICE || !coop::has_budget_remaining() {
+            if began.elapsed() > TIME_SLICE {
                 return None;
             }
         }

@@ -258,6 +258,21 @@ fn a_call_that_waits_keeps_its_task_and_a_panic_spares_the_other_calls() {
     assert_eq!(Vec::from_iter(results), [true; 6]);
 }
 
+/// tokio lets a task make 128 operations in one poll. A call that ran out of them would wait for its worker, even if that then blocked.
+#[test]
+fn a_call_does_not_pay_for_the_cooperative_budget_of_earlier_calls() {
+    let (runtime, (sender, results)) = (runtime(2), mpsc::channel());
+    let call = |sender: mpsc::Sender<bool>| {
+        poll_fn(move |cx| {
+            let proceeds = (0..100).all(|_| coop::poll_proceed(cx).map(|budget| budget.made_progress()).is_ready());
+            sender.send(proceeds).unwrap();
+            Poll::Ready(())
+        })
+    };
+    start_together(&runtime, vec![sender; 64].into_iter().map(call));
+    assert_eq!(Vec::from_iter(results), [true; 64]);
+}
+
 /// Each call blocks until all have begun.
 #[test]
 fn calls_that_block_run_on_all_workers_and_beyond_them_with_block_in_place() {
