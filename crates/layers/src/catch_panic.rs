@@ -53,7 +53,7 @@ where
         let state = match catch_unwind(AssertUnwindSafe(|| self.inner.call(request))) {
             Ok(future) => State::Running(future),
             Err(panic) => {
-                report(method, &*panic);
+                report(method, panic);
                 State::Panicked
             }
         };
@@ -86,7 +86,7 @@ where
             return Poll::Ready(Err(Rejected::Panicked.into()));
         };
         catch_unwind(AssertUnwindSafe(|| Pin::new(future).poll(cx))).unwrap_or_else(|panic| {
-            report(this.method, &*panic);
+            report(this.method, panic);
             this.drop_handler();
             Poll::Ready(Err(Rejected::Panicked.into()))
         })
@@ -97,7 +97,7 @@ impl<F> CatchPanicFuture<F> {
     #[inline]
     fn drop_handler(&mut self) {
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| self.state = State::Panicked)) {
-            report(self.method, &*panic);
+            report(self.method, panic);
         }
     }
 }
@@ -109,6 +109,10 @@ impl<F> Drop for CatchPanicFuture<F> {
     }
 }
 
-fn report(method: &'static MethodRow, panic: &(dyn Any + Send)) {
-    tracing::error!(method = method.name, panic = panic_message(panic).unwrap_or("no text"), "a handler panicked");
+fn report(method: &'static MethodRow, panic: Box<dyn Any + Send>) {
+    tracing::error!(method = method.name, panic = panic_message(&*panic).unwrap_or("no text"), "a handler panicked");
+    // The payload's destructor is the handler's code, and may panic too. The payload of that panic is leaked, as it could do the same.
+    if let Err(second) = catch_unwind(AssertUnwindSafe(|| drop(panic))) {
+        std::mem::forget(second);
+    }
 }

@@ -87,6 +87,18 @@ async fn a_panic_in_the_call_or_in_its_future_is_an_answer() {
 }
 
 #[tokio::test]
+async fn a_panic_whose_payload_panics_when_it_is_dropped_is_an_answer() {
+    struct Payload;
+    impl Drop for Payload {
+        fn drop(&mut self) {
+            panic!("in the payload");
+        }
+    }
+    let panics = || -> Answer { Box::pin(async { std::panic::panic_any(Payload) }) };
+    assert_eq!(answer_of(panics, None).await, Err(No(Rejected::Panicked)));
+}
+
+#[tokio::test]
 async fn slow_calls_are_kept_and_parked_ones_count_until_they_are_parked() {
     let slow = Arc::new(SlowCalls::default());
     let began = Instant::now();
