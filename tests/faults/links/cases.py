@@ -6,28 +6,16 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from statistics import mean, median
+from statistics import median, quantiles
 
 from faults.lab import Failure, wait_for
 from faults.lab.agents import Agent
 from faults.links.link import Shape
-from faults.links.rig import (
-    DEADLINE_SECONDS,
-    ENDLESS_BYTES,
-    Call,
-    Keepalive,
-    Outcome,
-    Pair,
-    Rig,
-    begin_request,
-    beside,
-    throttle,
-)
+from faults.links.rig import ENDLESS_BYTES, Call, Keepalive, Outcome, Pair, Rig, begin_request, beside, throttle
 
 MIB = 1 << 20
 WIDE = Shape(round_trip_ms=70, bytes_per_second=12.5e6, queue_ms=70)
 _VALUE_BYTES = 192 << 10
-_CONNECT_TIMEOUT_SECONDS = 20
 
 Verdict = tuple[bool, str]
 
@@ -95,9 +83,8 @@ def replies_through_a_congested_link(programs: Programs) -> Verdict:
 def clients_all_connect(programs: Programs) -> Verdict:
     """150 gRPC clients with TLS connect at once through a link of 384 kbit/s, as after a restart.
 
-    The handshakes fill the link for 11 s, and TCP's backoff decides which of them come last. So the case takes five
-    rounds, in turns with tonic, and the mean time of a call may be 1.25 times tonic's. No call may fail before gRPC's
-    connect timeout, which tonic lacks. A call that fails after it counts as if it had taken until the deadline.
+    Every call succeeds, and nine in ten take at most 1.25 times as long as tonic's do on the same link. TCP's backoff
+    decides which handshakes come last, so the calls of five rounds are compared, in turns with tonic.
     """
     rig = Rig(Shape(60, 48e3, 1000))
     ours: list[Outcome] = []
@@ -109,13 +96,9 @@ def clients_all_connect(programs: Programs) -> Verdict:
             outcomes.extend(call.outcome() for call in calls)
             pair.stop()
 
-    our_mean, tonics_mean = (
-        mean(DEADLINE_SECONDS if call.error else call.seconds for call in calls) for calls in (ours, tonics)
-    )
-    fails_early = any(call.error and call.seconds < _CONNECT_TIMEOUT_SECONDS for call in ours)
-    _, seen = _all_succeed(sorted(ours, key=lambda call: call.seconds))
-    holds = not fails_early and our_mean <= 1.25 * tonics_mean
-    return holds, f"the mean is {our_mean:.1f} s, and tonic's {tonics_mean:.1f} s; {seen}"
+    our_p90, tonics_p90 = (quantiles((call.seconds for call in calls), n=10)[-1] for calls in (ours, tonics))
+    succeed, seen = _all_succeed(ours)
+    return succeed and our_p90 <= 1.25 * tonics_p90, f"p90 is {our_p90:.1f} s, and tonic's {tonics_p90:.1f} s; {seen}"
 
 
 def reply_survives_narrowing(programs: Programs) -> Verdict:
