@@ -36,6 +36,10 @@ class Shape:
     jitter_ms: float = 0
     """Each direction has a further delay of up to this time, which changes every 100 ms. Packets keep their order."""
 
+    @property
+    def queue_bytes(self) -> float:
+        return max(self.bytes_per_second * self.queue_ms / 1000, _QUEUE_BYTES_MIN)
+
 
 class Direction:
     """A drop-tail queue before a bottleneck, then random loss, then the delay. It reads no clock."""
@@ -55,11 +59,16 @@ class Direction:
         return not self._queued and not self._travelling
 
     def enter(self, packet: bytes, now: float, shape: Shape) -> None:
-        if self._queued_bytes + len(packet) <= max(shape.bytes_per_second * shape.queue_ms / 1000, _QUEUE_BYTES_MIN):
+        if self._queued_bytes + len(packet) <= shape.queue_bytes:
             self._queued.append((now, packet))
             self._queued_bytes += len(packet)
 
     def arrivals(self, now: float, shape: Shape) -> Iterator[bytes]:
+        # A link that has narrowed drops the tail of its queue. If it kept the backlog of the wide link, it would refuse
+        # every new packet for many seconds, which is an outage.
+        while self._queued_bytes > shape.queue_bytes:
+            _, packet = self._queued.pop()
+            self._queued_bytes -= len(packet)
         while self._queued:
             entered, packet = self._queued[0]
             transmitted = max(entered, self._transmitted_at) + len(packet) / shape.bytes_per_second

@@ -43,6 +43,14 @@ class Links(unittest.TestCase):
     def test_a_burst_arrives_at_the_rate_after_the_delay_and_loses_what_the_queue_does_not_hold(self) -> None:
         self.assertEqual(carry(SHAPE, 30, gap_ms=0), [(number, 60 + 10 * number) for number in range(20)])
 
+    def test_a_queue_drops_its_tail_when_its_link_narrows_and_then_takes_new_packets(self) -> None:
+        direction, narrow = Direction("seed"), replace(SHAPE, bytes_per_second=50_000)
+        for number in range(20):
+            direction.enter(b"%1000d" % number, 0, SHAPE)
+        self.assertEqual(list(direction.arrivals(0.03, narrow)), [])
+        direction.enter(b"%1000d" % 20, 0.03, narrow)
+        self.assertEqual([int(packet) for packet in direction.arrivals(1, narrow)], [*range(10), 20])
+
     def test_loss_takes_its_share(self) -> None:
         self.assertAlmostEqual(len(carry(replace(SHAPE, loss=0.1), 1000, gap_ms=20)), 900, delta=30)
 
