@@ -81,18 +81,26 @@ def replies_through_a_congested_link(programs: Programs) -> Verdict:
 
 
 def clients_all_connect(programs: Programs) -> Verdict:
-    """150 gRPC clients with TLS connect at once through a link of 384 kbit/s, as after a restart.
+    """150 gRPC clients with TLS connect within a second through a link of 384 kbit/s, as after a restart.
 
     Every call succeeds, and nine in ten take at most 1.25 times as long as tonic's do on the same link. TCP's backoff
     decides which handshakes come last, so the calls of five rounds are compared, in turns with tonic.
+
+    The harness sets the pace at which the clients arrive, so that it is the same for both systems. If they arrived all
+    at once, TCP would retransmit their handshakes in step. No call would then end between 12 and 19 s, and chance would
+    decide on which side of that gap the 90th percentile falls.
     """
-    rig = Rig(Shape(60, 48e3, 1000))
+    rig, clients = Rig(Shape(60, 48e3, 1000)), 150
     ours: list[Outcome] = []
     tonics: list[Outcome] = []
     for _ in range(5):
         for system, outcomes in (("grpc", ours), ("tonic", tonics)):
             pair = programs.pair(rig, system, tls=True)
-            calls = [pair.begin(client=client) for client in range(150)]
+            pair.build_clients(clients)
+            calls = []
+            for client in range(clients):
+                calls.append(pair.begin(client=client))
+                time.sleep(1 / clients)
             outcomes.extend(call.outcome() for call in calls)
             pair.stop()
 

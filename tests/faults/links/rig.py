@@ -118,6 +118,11 @@ class Pair:
         self.client.stdin.flush()
         return call
 
+    def build_clients(self, clients: int) -> None:
+        """Builds clients without connecting them, so that the time for that does not delay their first calls."""
+        for call in [self.begin("build", 0, client) for client in range(clients)]:
+            call.require()
+
     def crowd(self, rig: Rig, shape: Shape, clients: int, method: str, size: int) -> list[Call]:
         """Connects further clients, and gives the link another shape. Then each of them begins one transfer."""
         for call in [self.begin(client=client + 1) for client in range(clients)]:

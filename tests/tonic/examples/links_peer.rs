@@ -5,7 +5,8 @@
 //! The variable `KEEPALIVE`, such as `30,10`, gives proconsul-rpc the interval and the timeout of its keepalives, in seconds.
 //!
 //! An order is the line `ID CLIENT METHOD BYTES`. Each `CLIENT` is a separate client, and `METHOD` is one of `reply`, `request`,
-//! `download` and `upload`. Orders run concurrently. Each ends with the line `ID SECONDS`, followed by the error if it has failed.
+//! `download` and `upload`, or `build`, which only builds the client. Orders run concurrently. Each ends with the line `ID SECONDS`,
+//! followed by the error if it has failed.
 use std::{
     collections::HashMap,
     net::SocketAddr,
@@ -211,6 +212,7 @@ impl Caller {
     /// Makes one call, and returns the number of bytes that have arrived at the other end.
     async fn transfer(self, method: &str, bytes: usize) -> Result<usize, BoxError> {
         Ok(match (self, method) {
+            (_, "build") => 0,
             (Self::Netrpc(client), "reply") => client.reply(bytes).await?.len(),
             (Self::Netrpc(client), "request") => client.request(data(bytes)).await?,
             (Self::Netrpc(client), "download") => {
