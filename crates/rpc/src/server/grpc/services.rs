@@ -73,9 +73,9 @@ fn call_service(service: &(dyn Handler + 'static), request: Request<Body>) -> im
             log_sources(target.as_ref().map(PathAndQuery::path), status);
             return Ok(mark_not_leader(response));
         }
-        let is_unknown_method = code_of(&response) == Some(Code::Unimplemented)
-            && !response.headers().contains_key(Status::GRPC_MESSAGE)
-            && unread.take().is_some();
+        let is_unknown_method = unread.take().is_some()
+            && code_of(&response) == Some(Code::Unimplemented)
+            && !response.headers().contains_key(Status::GRPC_MESSAGE);
         if !is_unknown_method {
             return Ok(response);
         }
