@@ -1,7 +1,8 @@
-//! Collects the servers and the settings of a client, checks them, and builds it.
+//! Collects the servers and the settings of a client.
 mod balancing; // splits, balancers, faults and retries
 pub(crate) mod ext; // the settings of `proconsul-mesh`
 mod given; // `build_on`, and the keepalive of net/rpc connections
+mod start; // checks the settings, and starts the client
 mod transport; // selects the transport, TLS and the HTTP proxy
 
 use std::{
@@ -13,23 +14,22 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{FutureExt, Stream, StreamExt, TryFutureExt, stream};
+use futures_util::{FutureExt, Stream, StreamExt, TryFutureExt};
 use proconsul_mux::Route;
 use proconsul_router::{
-    Balance, Balancer, Directory, FinalStatus, Io, Order, Policy, PoolOptions, Router, RouterOptions,
-    internal::{DirectoryExt, RouterExt, SERVICE_DIAL_TIMEOUT},
+    Balance, Balancer, FinalStatus, Io, PoolOptions, RouterOptions, internal::SERVICE_DIAL_TIMEOUT,
 };
 use proconsul_types::Secret;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tower_layer::Layer;
 
 use super::{
-    Client, Outgoing, Servers, Shared,
-    connector::{Connector, Open},
+    Client, Outgoing,
+    connector::Open,
     dial::Dialler,
-    discovery::{Discovery, Lists, one_split, unnamed, unweighted},
+    discovery::{Lists, one_split, unnamed, unweighted},
     method_config::MethodConfigs,
-    options::{DeadlineInheritance, is_sendable},
+    options::DeadlineInheritance,
     time_limits::ClientTimeout,
 };
 use crate::{BoxError, BuildError, Next, Response, Server, layers::Layers, server::Port};
@@ -40,14 +40,8 @@ pub const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum length of a [token](ClientBuilder::token), in bytes.
 pub const TOKEN_BYTES_MAX: usize = 8 * 1024;
 
-/// The limit on a client's open connections, net/rpc and gRPC together. It is sized for up to 256 servers.
-const CONNECTIONS_MAX: usize = 2048;
-
 /// The largest value that `ClientBuilder::connect_timeout` accepts. Larger values are clamped.
 const CONNECT_TIMEOUT_MAX: Duration = Duration::from_secs(3600);
-
-/// The router groups servers by Consul datacenter. This client has only one group, and gives it this name.
-const DATACENTER: &str = "dc1";
 
 /// A user's function that decides, instead of [`is_server_fault`](crate::is_server_fault), whether a status counts against its server.
 type FaultTest = Box<dyn Fn(&FinalStatus<'_>) -> bool + Send + Sync>;
@@ -489,98 +483,8 @@ impl ClientBuilder {
     ///
     /// # Errors
     /// Fails if no server has an address, if the certificates, the token or the proxy are invalid, or if two ways to connect are configured.
-    pub async fn build(mut self) -> Result<Client, BuildError> {
-        if self.token.as_ref().is_some_and(|token| !is_sendable(token.reveal())) {
-            return Err(BuildError::Token);
-        }
-        if !self.without_standby {
-            proconsul_layers::internal::Standby::start_thread();
-        }
-        self.load_certificates()?;
-        let connects_by_address = self.open.is_some();
-        self.choose_transport()?;
-        let in_memory = self.in_memory.len() + usize::from(self.given.is_some());
-        self.join_in_memory();
-        if self.starts_empty {
-            self.lists = self.lists.map(|lists| stream::iter([Vec::new()]).chain(lists).boxed());
-        }
-
-        let datacenter = Arc::<str>::from(DATACENTER);
-        let observer = super::measured::observer(self.service_name.as_deref(), &self.names);
-        let mut directory = Directory::new(&datacenter, "", Order::Balanced, fastrand::u64(..))
-            .with_balance(self.balance.unwrap_or_default())
-            .with_service_name(self.service_name);
-        if let Some(balancer) = self.balancer {
-            directory = directory.with_balancer(balancer);
-        }
-        if let Some(is_fault) = self.fault_test {
-            directory = directory.with_server_faults(is_fault);
-        }
-        if let Some((ratio, reserve)) = self.retry_budget {
-            directory = directory.with_retry_budget(ratio, reserve);
-        }
-        self.options.pool.connections_max = CONNECTIONS_MAX;
-        #[cfg(feature = "grpc")]
-        let health = super::channel::HealthClient::default();
-        #[cfg(feature = "grpc")]
-        let http2 = self.grpc.into_http2(self.dialler.has_tls(), self.options.pool.connect_timeout, &health);
-        let dialler = Arc::new(self.dialler);
-        #[cfg(feature = "tls")]
-        let with_certificates = Arc::clone(&dialler);
-        let looks_up = |server: &str| connects_by_address || dialler.looks_up(server);
-        let connector = Connector {
-            open: self.open,
-            dialler: Arc::clone(&dialler),
-            given: self.given.clone(),
-            session: self.session,
-        };
-        let router = Router::with_policy(directory, connector, self.options, Policy::SERVICE);
-        router.observe_calls(observer);
-        let discovery = Discovery::new(router.clone(), Arc::clone(&datacenter), self.names, looks_up);
-        discovery.add_in_memory(in_memory);
-        discovery.start(self.lists.as_mut(), self.starts_empty).await?;
-
-        let servers = Arc::new(Servers {
-            #[cfg(feature = "grpc")]
-            grpc: router.grpc(&datacenter, http2),
-            #[cfg(feature = "grpc")]
-            grpc_timeout: ClientTimeout {
-                limit: self.grpc_timeout.unwrap_or(self.timeout.limit.filter(|_| !self.timeout.is_default)),
-                is_default: self.replaces_timeouts,
-            },
-            router: router.clone(),
-            datacenter,
-            timeout: ClientTimeout { is_default: self.timeout.is_default || self.replaces_timeouts, ..self.timeout },
-            replaces_timeouts: self.replaces_timeouts,
-            inheritance: self.inheritance,
-            methods: self.methods,
-            token: self.token.into(),
-            message_bytes_max: self.message_bytes_max,
-            cancels_upload_with_replies: self.cancels_upload_with_replies,
-            given: self.given,
-            #[cfg(feature = "http-proxy")]
-            dialler,
-        });
-        let dispatching = Arc::clone(&servers);
-        let layers = self.layers.around(move |call: Outgoing| call.dispatch(Arc::clone(&dispatching)));
-        let bound = router.bind_to_runtime();
-        let maintenance = tokio::spawn(async move {
-            let _bound = bound;
-            #[cfg(feature = "tls")]
-            let files = with_certificates.follow_certificates(&router);
-            #[cfg(not(feature = "tls"))]
-            let files = std::future::ready(());
-            // Box the discovery future, so that its memory is freed when it finishes, which it does at once for a client with fixed
-            // addresses.
-            tokio::join!(router.run(), Box::pin(async move { discovery.follow(self.lists).await }), files);
-        });
-        let client = Client(
-            Arc::new(Shared { servers, layers, maintenance, mock: Default::default(), closed: Default::default() }),
-            None,
-        );
-        #[cfg(feature = "grpc")]
-        health.set(&client);
-        Ok(client)
+    pub async fn build(self) -> Result<Client, BuildError> {
+        self.start().await
     }
 }
 

@@ -9,9 +9,10 @@ use tokio::{
     sync::watch,
 };
 
-use super::{Client, ClientBuilder, Servers};
+use super::ClientBuilder;
 use crate::{
     BuildError, CallError,
+    client::{Client, Servers},
     server::{KEEPALIVE_TIME, Keepalive, NEVER, set_tcp_options, without_timers},
 };
 
