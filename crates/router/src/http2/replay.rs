@@ -25,6 +25,12 @@ pub(crate) const REPLAY_BYTES_MAX: usize = 256 * 1024;
 /// Size of the largest message that can be replayed. It equals the size limit of a net/rpc request.
 pub(crate) const REPEATABLE_BYTES_MAX: usize = 16 << 20;
 
+/// A request of at most this size is copied out of the buffer in which it was encoded, and its body is dropped as soon as it has ended.
+///
+/// tonic encodes each request in a buffer of 8 KiB. The call would otherwise hold that buffer until its response, and often free it on
+/// another worker, which has to wait for the allocator's lock.
+const SMALL_REQUEST_BYTES_MAX: usize = 1024;
+
 /// An upload with a timeout is split into chunks of at most this size, so that its timer sees progress even if the body is one large chunk.
 const TIMED_PIECE_BYTES_MAX: usize = 16 << 10;
 
@@ -234,7 +240,7 @@ impl AttemptBody {
             source.has_paused = true;
             return Poll::Pending;
         };
-        let frame = frame.transpose().inspect_err(|error| {
+        let mut frame = frame.transpose().inspect_err(|error| {
             source.settled = true;
             source.error = Some(error.clone());
         })?;
@@ -242,9 +248,15 @@ impl AttemptBody {
         source.settled |= frame.as_ref().is_some_and(Frame::is_trailers);
         source.ended = frame.is_none() || source.body.is_end_stream();
         source.ended_late = (source.ended && source.has_paused).then(now);
-        if let Some(piece) = frame.as_ref().and_then(Frame::data_ref) {
+        if let Some(piece) = frame.as_mut().and_then(Frame::data_mut) {
+            if *at == 0 && piece.len() <= SMALL_REQUEST_BYTES_MAX {
+                *piece = Bytes::copy_from_slice(piece);
+            }
             source.keep(piece);
             *at += 1;
+        }
+        if source.ended && source.bytes <= SMALL_REQUEST_BYTES_MAX {
+            source.body = Body::empty();
         }
         Poll::Ready(frame.map(Ok))
     }
@@ -259,19 +271,25 @@ mod tests {
     use super::*;
 
     /// A body whose pieces are all there.
-    struct Pieces(VecDeque<Bytes>);
+    #[derive(Default)]
+    struct Pieces {
+        rest: VecDeque<Bytes>,
+        /// Like tonic's encoder, the body keeps its buffer after the last piece.
+        _buffer: Bytes,
+    }
 
     impl HttpBody for Pieces {
         type Data = Bytes;
         type Error = Status;
 
         fn poll_frame(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-            Poll::Ready(self.0.pop_front().map(|piece| Ok(Frame::data(piece))))
+            Poll::Ready(self.rest.pop_front().map(|piece| Ok(Frame::data(piece))))
         }
     }
 
     fn replay(pieces: &[&'static [u8]]) -> Replay {
-        Replay::new(Body::new(Pieces(pieces.iter().map(|piece| Bytes::from_static(piece)).collect())), false)
+        let rest = pieces.iter().map(|piece| Bytes::from_static(piece)).collect();
+        Replay::new(Body::new(Pieces { rest, ..Pieces::default() }), false)
     }
 
     fn next(attempt: &mut AttemptBody) -> Option<Bytes> {
@@ -291,6 +309,20 @@ mod tests {
         let all: Vec<Bytes> = std::iter::from_fn(|| next(&mut second)).collect();
         assert_eq!(all, ["a", "b", "c"]);
         assert!(second.is_end_stream());
+    }
+
+    #[test]
+    fn a_small_request_keeps_neither_its_buffer_nor_its_body() {
+        let memory = Arc::<[u8]>::from([7; 8192]);
+        let buffer = Bytes::from_owner(Arc::clone(&memory));
+        let body = Pieces { rest: [buffer.slice(..100)].into(), _buffer: buffer };
+        let replay = Replay::new(Body::new(body), false);
+        for _ in 0..2 {
+            let mut attempt = replay.attempt();
+            let sent: Vec<Bytes> = std::iter::from_fn(|| next(&mut attempt)).collect();
+            assert_eq!(sent, [&[7; 100][..]]);
+            assert_eq!(Arc::strong_count(&memory), 1);
+        }
     }
 
     #[test]
