@@ -36,7 +36,7 @@ use proconsul_trace::Span;
 use tokio::{sync::watch, task::coop};
 use tonic::{Status, body::Body, codegen::BoxFuture};
 
-use crate::Handler;
+use crate::{Handler, mark::Mark};
 
 /// A call's task stops polling the response's body while this many of the body's bytes are unsent.
 const OUTBOX_BYTES: usize = 64 * 1024;
@@ -245,7 +245,7 @@ impl Sender {
 impl Drop for Sender {
     fn drop(&mut self) {
         if !self.has_ended {
-            self.end(&mut HeldTurn::default(), Err(Box::new("the task of the call was dropped")));
+            self.publish(&mut HeldTurn::default(), |outbox| outbox.push(Err(Status::unavailable("the server stops"))));
         }
     }
 }
@@ -266,6 +266,10 @@ impl Receiver {
         }
         if let Some(Err(panic)) = outbox.end.take() {
             resume_unwind(panic);
+        }
+        // The task was dropped before its handler had responded.
+        if let Some(Err(status)) = outbox.last.take() {
+            return Poll::Ready((Mark::Aborted.on(status.into_http::<()>()).into_parts().0, true));
         }
         outbox.connection = Some(cx.waker().clone());
         Poll::Pending
@@ -313,5 +317,55 @@ fn unlock_and_wake(outbox: MutexGuard<'_, Outbox>, waker: Option<Waker>) {
     drop(outbox);
     if let Some(waker) = waker {
         waker.wake();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use http_body_util::BodyExt;
+    use tokio::runtime::{Builder, Runtime};
+    use tonic::Code;
+
+    use super::*;
+
+    /// Never finishes its call, and may send its response's head first.
+    struct Waits {
+        sends_head: bool,
+    }
+
+    impl Handler for Waits {
+        fn call(&self, _: Request<Body>) -> BoxFuture<Response<Body>, Infallible> {
+            let silent = Body::new(Receiver { outbox: Arc::default(), sending_bytes: 0 });
+            if self.sends_head {
+                Box::pin(async { Ok(Response::new(silent)) })
+            } else {
+                Box::pin(std::future::pending())
+            }
+        }
+    }
+
+    fn runtime() -> Runtime {
+        Builder::new_current_thread().build().unwrap()
+    }
+
+    fn start_and_shut_down(handler: Waits) -> TaskResponse {
+        let runtime = runtime();
+        let ticket = TaskTicket { running: watch::channel(()).1, standby: Standby::default() };
+        let response = {
+            let _entered = runtime.enter();
+            in_own_task(Arc::new(handler), Box::default(), ticket)
+        };
+        runtime.block_on(tokio::task::yield_now());
+        response
+    }
+
+    #[test]
+    fn a_call_whose_runtime_shuts_down_is_unavailable() {
+        let response = runtime().block_on(start_and_shut_down(Waits { sends_head: false }));
+        assert_eq!(Status::from_header_map(response.headers()).unwrap().code(), Code::Unavailable);
+        assert_eq!(response.extensions().get(), Some(&Mark::Aborted));
+
+        let mut stream = runtime().block_on(start_and_shut_down(Waits { sends_head: true })).into_body();
+        assert_eq!(runtime().block_on(stream.frame()).unwrap().unwrap_err().code(), Code::Unavailable);
     }
 }
